@@ -391,10 +391,11 @@ import Testing
         let unseen = RPCKind.allCases.filter { authz.set.selects($0).isEmpty }.map { "\($0.name)" }
         #expect(
             unseen.filter { !$0.hasPrefix("plugin_") } == [
-                "authenticate", "timer", "job", "lease_expire", "import", "dry_run", "audit_search", "sink_list",
+                "authenticate", "timer", "job", "lease_expire", "import", "dry_run", "audit_search", "config_show",
+                "config_apply", "sink_list",
                 "sink_test", "sink_replay", "summary",
             ])
-        #expect(unseen.count == 22)
+        #expect(unseen.count == 24)
         let admit = try fixture.loop(hook: "admit_validate", body: "")
         #expect(
             RPCKind.allCases.filter { !admit.set.selects($0).isEmpty } == [

@@ -262,6 +262,12 @@ package nonisolated struct Moonraftpb_MemberDiagnosis: @unchecked Sendable {
     set {_uniqueStorage()._settings = newValue}
   }
 
+  /// In a bundle: the keys of `settings` in which members may differ.
+  package var ownSettingKeys: [String] {
+    get {_storage._ownSettingKeys}
+    set {_uniqueStorage()._ownSettingKeys = newValue}
+  }
+
   /// In a bundle: the text of /metrics, without the series that plugins define.
   package var metrics: String {
     get {_storage._metrics}
@@ -814,7 +820,7 @@ nonisolated extension Moonraftpb_Finding.Severity: SwiftProtobuf._ProtoNameProvi
 
 nonisolated extension Moonraftpb_MemberDiagnosis: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MemberDiagnosis"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}ID\0\u{1}name\0\u{3}is_learner\0\u{1}problem\0\u{1}responds\0\u{1}version\0\u{1}state\0\u{1}figures\0\u{1}history\0\u{3}history_step_seconds\0\u{1}settings\0\u{1}metrics\0\u{3}uptime_seconds\0\u{1}gauges\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}ID\0\u{1}name\0\u{3}is_learner\0\u{1}problem\0\u{1}responds\0\u{1}version\0\u{1}state\0\u{1}figures\0\u{1}history\0\u{3}history_step_seconds\0\u{1}settings\0\u{1}metrics\0\u{3}uptime_seconds\0\u{1}gauges\0\u{4}$own_setting_keys\0")
 
   fileprivate class _StorageClass {
     var _id: UInt64 = 0
@@ -828,6 +834,7 @@ nonisolated extension Moonraftpb_MemberDiagnosis: SwiftProtobuf.Message, SwiftPr
     var _history: [Moonraftpb_MemberFigures] = []
     var _historyStepSeconds: UInt32 = 0
     var _settings: Dictionary<String,String> = [:]
+    var _ownSettingKeys: [String] = []
     var _metrics: String = String()
     var _uptimeSeconds: Double = 0
     var _gauges: Dictionary<String,Double> = [:]
@@ -852,6 +859,7 @@ nonisolated extension Moonraftpb_MemberDiagnosis: SwiftProtobuf.Message, SwiftPr
       _history = source._history
       _historyStepSeconds = source._historyStepSeconds
       _settings = source._settings
+      _ownSettingKeys = source._ownSettingKeys
       _metrics = source._metrics
       _uptimeSeconds = source._uptimeSeconds
       _gauges = source._gauges
@@ -887,6 +895,7 @@ nonisolated extension Moonraftpb_MemberDiagnosis: SwiftProtobuf.Message, SwiftPr
         case 12: try { try decoder.decodeSingularStringField(value: &_storage._metrics) }()
         case 13: try { try decoder.decodeSingularDoubleField(value: &_storage._uptimeSeconds) }()
         case 14: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufDouble>.self, value: &_storage._gauges) }()
+        case 50: try { try decoder.decodeRepeatedStringField(value: &_storage._ownSettingKeys) }()
         default: break
         }
       }
@@ -941,6 +950,9 @@ nonisolated extension Moonraftpb_MemberDiagnosis: SwiftProtobuf.Message, SwiftPr
       if !_storage._gauges.isEmpty {
         try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufDouble>.self, value: _storage._gauges, fieldNumber: 14)
       }
+      if !_storage._ownSettingKeys.isEmpty {
+        try visitor.visitRepeatedStringField(value: _storage._ownSettingKeys, fieldNumber: 50)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -961,6 +973,7 @@ nonisolated extension Moonraftpb_MemberDiagnosis: SwiftProtobuf.Message, SwiftPr
         if _storage._history != rhs_storage._history {return false}
         if _storage._historyStepSeconds != rhs_storage._historyStepSeconds {return false}
         if _storage._settings != rhs_storage._settings {return false}
+        if _storage._ownSettingKeys != rhs_storage._ownSettingKeys {return false}
         if _storage._metrics != rhs_storage._metrics {return false}
         if _storage._uptimeSeconds != rhs_storage._uptimeSeconds {return false}
         if _storage._gauges != rhs_storage._gauges {return false}

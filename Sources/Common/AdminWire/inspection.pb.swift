@@ -826,6 +826,31 @@ package nonisolated struct Moonraftpb_MemberQuery: Sendable {
     set {query = .sinkReplay(newValue)}
   }
 
+  package var settingsShow: Moonraftpb_SettingsRequest {
+    get {
+      if case .settingsShow(let v)? = query {return v}
+      return Moonraftpb_SettingsRequest()
+    }
+    set {query = .settingsShow(newValue)}
+  }
+
+  package var settingsDiff: Moonraftpb_SettingsRequest {
+    get {
+      if case .settingsDiff(let v)? = query {return v}
+      return Moonraftpb_SettingsRequest()
+    }
+    set {query = .settingsDiff(newValue)}
+  }
+
+  /// Like a diff, but the member also tries the archive of backups.
+  package var settingsCheck: Moonraftpb_SettingsRequest {
+    get {
+      if case .settingsCheck(let v)? = query {return v}
+      return Moonraftpb_SettingsRequest()
+    }
+    set {query = .settingsCheck(newValue)}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package nonisolated enum OneOf_Query: Equatable, Sendable {
@@ -836,44 +861,75 @@ package nonisolated struct Moonraftpb_MemberQuery: Sendable {
     case sinkTest(Moonraftpb_SinkRequest)
     case sinkDeadLetters(Moonraftpb_SinkRequest)
     case sinkReplay(Moonraftpb_SinkRequest)
+    case settingsShow(Moonraftpb_SettingsRequest)
+    case settingsDiff(Moonraftpb_SettingsRequest)
+    /// Like a diff, but the member also tries the archive of backups.
+    case settingsCheck(Moonraftpb_SettingsRequest)
 
   }
 
   package init() {}
 }
 
-package nonisolated struct Moonraftpb_MemberReport: Sendable {
+package nonisolated struct Moonraftpb_MemberReport: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   /// Matching lines of the audit files, and whether there are older ones.
-  package var records: [String] = []
+  package var records: [String] {
+    get {_storage._records}
+    set {_uniqueStorage()._records = newValue}
+  }
 
-  package var more: Bool = false
+  package var more: Bool {
+    get {_storage._more}
+    set {_uniqueStorage()._more = newValue}
+  }
 
-  package var plugins: String = String()
+  package var plugins: String {
+    get {_storage._plugins}
+    set {_uniqueStorage()._plugins = newValue}
+  }
 
-  package var problem: String = String()
+  package var problem: String {
+    get {_storage._problem}
+    set {_uniqueStorage()._problem = newValue}
+  }
 
-  package var failures: [Moonraftpb_PluginFailure] = []
+  package var failures: [Moonraftpb_PluginFailure] {
+    get {_storage._failures}
+    set {_uniqueStorage()._failures = newValue}
+  }
 
   package var diagnosis: Moonraftpb_DiagnosisReport {
-    get {_diagnosis ?? Moonraftpb_DiagnosisReport()}
-    set {_diagnosis = newValue}
+    get {_storage._diagnosis ?? Moonraftpb_DiagnosisReport()}
+    set {_uniqueStorage()._diagnosis = newValue}
   }
   /// Returns true if `diagnosis` has been explicitly set.
-  package var hasDiagnosis: Bool {self._diagnosis != nil}
+  package var hasDiagnosis: Bool {_storage._diagnosis != nil}
   /// Clears the value of `diagnosis`. Subsequent reads from it will return its default value.
-  package mutating func clearDiagnosis() {self._diagnosis = nil}
+  package mutating func clearDiagnosis() {_uniqueStorage()._diagnosis = nil}
 
-  package var sinks: [Moonraftpb_SinkReport] = []
+  package var sinks: [Moonraftpb_SinkReport] {
+    get {_storage._sinks}
+    set {_uniqueStorage()._sinks = newValue}
+  }
+
+  package var settings: Moonraftpb_MemberSettings {
+    get {_storage._settings ?? Moonraftpb_MemberSettings()}
+    set {_uniqueStorage()._settings = newValue}
+  }
+  /// Returns true if `settings` has been explicitly set.
+  package var hasSettings: Bool {_storage._settings != nil}
+  /// Clears the value of `settings`. Subsequent reads from it will return its default value.
+  package mutating func clearSettings() {_uniqueStorage()._settings = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _diagnosis: Moonraftpb_DiagnosisReport? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
@@ -2301,7 +2357,7 @@ nonisolated extension Moonraftpb_MemberProblem: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Moonraftpb_MemberQuery: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MemberQuery"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}audit\0\u{1}plugins\0\u{1}diagnose\0\u{3}sink_status\0\u{3}sink_test\0\u{3}sink_dead_letters\0\u{3}sink_replay\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}audit\0\u{1}plugins\0\u{1}diagnose\0\u{3}sink_status\0\u{3}sink_test\0\u{3}sink_dead_letters\0\u{3}sink_replay\0\u{4}\u{d}settings_show\0\u{3}settings_diff\0\u{3}settings_check\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2400,6 +2456,45 @@ nonisolated extension Moonraftpb_MemberQuery: SwiftProtobuf.Message, SwiftProtob
           self.query = .sinkReplay(v)
         }
       }()
+      case 20: try {
+        var v: Moonraftpb_SettingsRequest?
+        var hadOneofValue = false
+        if let current = self.query {
+          hadOneofValue = true
+          if case .settingsShow(let m) = current {v = m}
+        }
+        try decoder.decodeSingularMessageField(value: &v)
+        if let v = v {
+          if hadOneofValue {try decoder.handleConflictingOneOf()}
+          self.query = .settingsShow(v)
+        }
+      }()
+      case 21: try {
+        var v: Moonraftpb_SettingsRequest?
+        var hadOneofValue = false
+        if let current = self.query {
+          hadOneofValue = true
+          if case .settingsDiff(let m) = current {v = m}
+        }
+        try decoder.decodeSingularMessageField(value: &v)
+        if let v = v {
+          if hadOneofValue {try decoder.handleConflictingOneOf()}
+          self.query = .settingsDiff(v)
+        }
+      }()
+      case 22: try {
+        var v: Moonraftpb_SettingsRequest?
+        var hadOneofValue = false
+        if let current = self.query {
+          hadOneofValue = true
+          if case .settingsCheck(let m) = current {v = m}
+        }
+        try decoder.decodeSingularMessageField(value: &v)
+        if let v = v {
+          if hadOneofValue {try decoder.handleConflictingOneOf()}
+          self.query = .settingsCheck(v)
+        }
+      }()
       default: break
       }
     }
@@ -2439,6 +2534,18 @@ nonisolated extension Moonraftpb_MemberQuery: SwiftProtobuf.Message, SwiftProtob
       guard case .sinkReplay(let v)? = self.query else { preconditionFailure() }
       try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
     }()
+    case .settingsShow?: try {
+      guard case .settingsShow(let v)? = self.query else { preconditionFailure() }
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 20)
+    }()
+    case .settingsDiff?: try {
+      guard case .settingsDiff(let v)? = self.query else { preconditionFailure() }
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 21)
+    }()
+    case .settingsCheck?: try {
+      guard case .settingsCheck(let v)? = self.query else { preconditionFailure() }
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 22)
+    }()
     case nil: break
     }
     try unknownFields.traverse(visitor: &visitor)
@@ -2453,63 +2560,118 @@ nonisolated extension Moonraftpb_MemberQuery: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Moonraftpb_MemberReport: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MemberReport"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}records\0\u{1}more\0\u{1}plugins\0\u{1}problem\0\u{1}failures\0\u{1}diagnosis\0\u{1}sinks\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}records\0\u{1}more\0\u{1}plugins\0\u{1}problem\0\u{1}failures\0\u{1}diagnosis\0\u{1}sinks\0\u{2}\u{d}settings\0")
+
+  fileprivate class _StorageClass {
+    var _records: [String] = []
+    var _more: Bool = false
+    var _plugins: String = String()
+    var _problem: String = String()
+    var _failures: [Moonraftpb_PluginFailure] = []
+    var _diagnosis: Moonraftpb_DiagnosisReport? = nil
+    var _sinks: [Moonraftpb_SinkReport] = []
+    var _settings: Moonraftpb_MemberSettings? = nil
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _records = source._records
+      _more = source._more
+      _plugins = source._plugins
+      _problem = source._problem
+      _failures = source._failures
+      _diagnosis = source._diagnosis
+      _sinks = source._sinks
+      _settings = source._settings
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeRepeatedStringField(value: &self.records) }()
-      case 2: try { try decoder.decodeSingularBoolField(value: &self.more) }()
-      case 3: try { try decoder.decodeSingularStringField(value: &self.plugins) }()
-      case 4: try { try decoder.decodeSingularStringField(value: &self.problem) }()
-      case 5: try { try decoder.decodeRepeatedMessageField(value: &self.failures) }()
-      case 6: try { try decoder.decodeSingularMessageField(value: &self._diagnosis) }()
-      case 7: try { try decoder.decodeRepeatedMessageField(value: &self.sinks) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeRepeatedStringField(value: &_storage._records) }()
+        case 2: try { try decoder.decodeSingularBoolField(value: &_storage._more) }()
+        case 3: try { try decoder.decodeSingularStringField(value: &_storage._plugins) }()
+        case 4: try { try decoder.decodeSingularStringField(value: &_storage._problem) }()
+        case 5: try { try decoder.decodeRepeatedMessageField(value: &_storage._failures) }()
+        case 6: try { try decoder.decodeSingularMessageField(value: &_storage._diagnosis) }()
+        case 7: try { try decoder.decodeRepeatedMessageField(value: &_storage._sinks) }()
+        case 20: try { try decoder.decodeSingularMessageField(value: &_storage._settings) }()
+        default: break
+        }
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    if !self.records.isEmpty {
-      try visitor.visitRepeatedStringField(value: self.records, fieldNumber: 1)
-    }
-    if self.more != false {
-      try visitor.visitSingularBoolField(value: self.more, fieldNumber: 2)
-    }
-    if !self.plugins.isEmpty {
-      try visitor.visitSingularStringField(value: self.plugins, fieldNumber: 3)
-    }
-    if !self.problem.isEmpty {
-      try visitor.visitSingularStringField(value: self.problem, fieldNumber: 4)
-    }
-    if !self.failures.isEmpty {
-      try visitor.visitRepeatedMessageField(value: self.failures, fieldNumber: 5)
-    }
-    try { if let v = self._diagnosis {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
-    } }()
-    if !self.sinks.isEmpty {
-      try visitor.visitRepeatedMessageField(value: self.sinks, fieldNumber: 7)
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      if !_storage._records.isEmpty {
+        try visitor.visitRepeatedStringField(value: _storage._records, fieldNumber: 1)
+      }
+      if _storage._more != false {
+        try visitor.visitSingularBoolField(value: _storage._more, fieldNumber: 2)
+      }
+      if !_storage._plugins.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._plugins, fieldNumber: 3)
+      }
+      if !_storage._problem.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._problem, fieldNumber: 4)
+      }
+      if !_storage._failures.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._failures, fieldNumber: 5)
+      }
+      try { if let v = _storage._diagnosis {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
+      } }()
+      if !_storage._sinks.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._sinks, fieldNumber: 7)
+      }
+      try { if let v = _storage._settings {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 20)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Moonraftpb_MemberReport, rhs: Moonraftpb_MemberReport) -> Bool {
-    if lhs.records != rhs.records {return false}
-    if lhs.more != rhs.more {return false}
-    if lhs.plugins != rhs.plugins {return false}
-    if lhs.problem != rhs.problem {return false}
-    if lhs.failures != rhs.failures {return false}
-    if lhs._diagnosis != rhs._diagnosis {return false}
-    if lhs.sinks != rhs.sinks {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._records != rhs_storage._records {return false}
+        if _storage._more != rhs_storage._more {return false}
+        if _storage._plugins != rhs_storage._plugins {return false}
+        if _storage._problem != rhs_storage._problem {return false}
+        if _storage._failures != rhs_storage._failures {return false}
+        if _storage._diagnosis != rhs_storage._diagnosis {return false}
+        if _storage._sinks != rhs_storage._sinks {return false}
+        if _storage._settings != rhs_storage._settings {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

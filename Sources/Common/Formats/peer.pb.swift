@@ -150,6 +150,12 @@ package nonisolated struct Format_Hello: @unchecked Sendable {
     set {_uniqueStorage()._backups = newValue}
   }
 
+  /// The values of the sender's own file that could harm the cluster, as KEY=VALUE.
+  package var settings: [String] {
+    get {_storage._settings}
+    set {_uniqueStorage()._settings = newValue}
+  }
+
   /// Release 0.5 opens a control connection, and resumes snapshots, only if its peer sets these.
   package var acceptsControl: Bool {
     get {_storage._acceptsControl}
@@ -276,7 +282,7 @@ fileprivate nonisolated let _protobuf_package = "moonraft.format"
 
 nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Hello"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}purpose\0\u{3}cluster_id\0\u{3}member_id\0\u{3}target_id\0\u{1}name\0\u{3}peer_urls\0\u{3}product_version\0\u{3}lowest_version\0\u{3}cluster_token\0\u{2}\u{2}members\0\u{3}rejection_code\0\u{3}rejection_message\0\u{1}incarnation\0\u{1}run\0\u{3}is_waiting\0\u{1}incarnations\0\u{3}supported_feature_level\0\u{3}membership_index\0\u{1}plugins\0\u{1}feeds\0\u{1}rates\0\u{1}backups\0\u{3}accepts_control\0\u{4}\u{2}resumes_snapshots\0\u{3}wanted_size\0\u{3}wanted_digest\0\u{3}is_stopping\0\u{3}asks_to_join\0\u{3}knows_leader\0\u{1}history\0\u{3}active_voters\0\u{1}concession\0\u{3}is_unused\0\u{3}is_damaged\0\u{3}max_feature_level\0\u{3}stopped_voters\0\u{4}\u{7}is_disk_full\0\u{4}\u{5}leader_priority\0\u{3}sync_microseconds\0\u{3}quorum_round_trip_microseconds\0\u{3}reached_voters\0\u{3}manual_move_term\0\u{c}\u{a}\u{1}\u{c}\u{19}\u{1}")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}purpose\0\u{3}cluster_id\0\u{3}member_id\0\u{3}target_id\0\u{1}name\0\u{3}peer_urls\0\u{3}product_version\0\u{3}lowest_version\0\u{3}cluster_token\0\u{2}\u{2}members\0\u{3}rejection_code\0\u{3}rejection_message\0\u{1}incarnation\0\u{1}run\0\u{3}is_waiting\0\u{1}incarnations\0\u{3}supported_feature_level\0\u{3}membership_index\0\u{1}plugins\0\u{1}feeds\0\u{1}rates\0\u{1}backups\0\u{3}accepts_control\0\u{4}\u{2}resumes_snapshots\0\u{3}wanted_size\0\u{3}wanted_digest\0\u{3}is_stopping\0\u{3}asks_to_join\0\u{3}knows_leader\0\u{1}history\0\u{3}active_voters\0\u{1}concession\0\u{3}is_unused\0\u{3}is_damaged\0\u{3}max_feature_level\0\u{3}stopped_voters\0\u{4}\u{7}is_disk_full\0\u{4}\u{5}leader_priority\0\u{3}sync_microseconds\0\u{3}quorum_round_trip_microseconds\0\u{3}reached_voters\0\u{3}manual_move_term\0\u{2}\u{10}settings\0\u{c}\u{a}\u{1}\u{c}\u{19}\u{1}")
 
   fileprivate class _StorageClass {
     var _purpose: UInt64 = 0
@@ -301,6 +307,7 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
     var _feeds: [String] = []
     var _rates: [String] = []
     var _backups: [String] = []
+    var _settings: [String] = []
     var _acceptsControl: Bool = false
     var _resumesSnapshots: Bool = false
     var _wantedSize: UInt64 = 0
@@ -353,6 +360,7 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
       _feeds = source._feeds
       _rates = source._rates
       _backups = source._backups
+      _settings = source._settings
       _acceptsControl = source._acceptsControl
       _resumesSnapshots = source._resumesSnapshots
       _wantedSize = source._wantedSize
@@ -433,6 +441,7 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
         case 52: try { try decoder.decodeSingularUInt32Field(value: &_storage._quorumRoundTripMicroseconds) }()
         case 53: try { try decoder.decodeSingularUInt32Field(value: &_storage._reachedVoters) }()
         case 54: try { try decoder.decodeSingularUInt64Field(value: &_storage._manualMoveTerm) }()
+        case 70: try { try decoder.decodeRepeatedStringField(value: &_storage._settings) }()
         default: break
         }
       }
@@ -571,6 +580,9 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
       if _storage._manualMoveTerm != 0 {
         try visitor.visitSingularUInt64Field(value: _storage._manualMoveTerm, fieldNumber: 54)
       }
+      if !_storage._settings.isEmpty {
+        try visitor.visitRepeatedStringField(value: _storage._settings, fieldNumber: 70)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -602,6 +614,7 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
         if _storage._feeds != rhs_storage._feeds {return false}
         if _storage._rates != rhs_storage._rates {return false}
         if _storage._backups != rhs_storage._backups {return false}
+        if _storage._settings != rhs_storage._settings {return false}
         if _storage._acceptsControl != rhs_storage._acceptsControl {return false}
         if _storage._resumesSnapshots != rhs_storage._resumesSnapshots {return false}
         if _storage._wantedSize != rhs_storage._wantedSize {return false}

@@ -15,7 +15,7 @@ extension Replica {
     ) {
         switch effect {
         case .none, .leaseGranted, .leaseRevoked, .leasesCheckpointed, .clusterVersionChanged,
-            .membershipChanged, .authenticated, .pluginsStored, .pluginLogin, .imported,
+            .membershipChanged, .authenticated, .pluginsStored, .settingsChanged, .pluginLogin, .imported,
             .usersImported, .importEnded, .featureLevelUnsupported:
             break
         case .featureLevelRaised:

@@ -166,6 +166,7 @@ package final class Replica {
         case .keySubscriptions(let keys): leases.subscribe(to: keys)
         case .wantedMembers(let wanted): want(wanted)
         case .leaderPriority(let priority): leadership.succession.own.priority = priority
+        case .storagePolicy(let policy): backend.adopt(policy, machine, now: now)
         case .joinRequest(let request): handle(request, now: now)
         case .announceStop: announceStop(now)
         case .stop: beginStop(now)

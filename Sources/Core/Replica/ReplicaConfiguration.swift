@@ -34,8 +34,7 @@ package struct ReplicaConfiguration: Sendable {
     package var catchUpEntries: UInt64 = 5_000
     /// Log segments are also released after this many bytes of applied entries, however few the entries are.
     package var maxLogGrowthBytes = 32 << 20
-    /// Requests waiting for their entry, for a leader or for the leader's response; further ones are rejected
-    /// (`limits.pending-proposals`).
+    /// Requests waiting for their entry, for a leader or for the leader's response; further ones are rejected.
     package var maxPendingProposals = 50_000
     /// Reads and renewals that wait for the next confirmation; further ones are rejected.
     package var maxPendingReads = 65_536

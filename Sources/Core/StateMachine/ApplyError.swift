@@ -72,6 +72,7 @@ package enum ApplyError: Error, Equatable, Hashable, Sendable, CaseIterable {
     case pluginSetNotFound
     case pluginSetOutdated
     case pluginActivationUnderWay
+    case settingsOutdated
     // A log entry that no correct member writes.
     case unknownCommand
     case malformed
@@ -138,6 +139,7 @@ package enum ApplyError: Error, Equatable, Hashable, Sendable, CaseIterable {
         case .pluginSetNotFound: "moonraft: there is no such plugin set"
         case .pluginSetOutdated: "moonraft: another plugin set was pushed or activated in the meantime"
         case .pluginActivationUnderWay: "moonraft: another activation of plugins is in progress"
+        case .settingsOutdated: "moonraft: other settings were applied in the meantime"
         case .unknownCommand: "moonraft: unknown command"
         case .malformed: "moonraft: malformed command"
         }

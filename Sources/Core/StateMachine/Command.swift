@@ -34,6 +34,7 @@
 //   34        RaiseFeatureLevel
 //   35        PluginLogin
 //   36        Concede
+//   37        SettingsVersion
 //
 // An entry without bytes changes nothing. Requests are stored as the client sent them, after plugins have changed
 // them. Applying therefore decodes them in place and copies only what it keeps. An invalid entry results in an error,
@@ -96,6 +97,7 @@ package enum Command {
         case raiseFeatureLevel = 34
         case pluginLogin = 35
         case concede = 36
+        case settings = 37
 
         /// The level that the cluster must have before this command enters its log.
         package var featureLevel: FeatureLevel {
@@ -106,7 +108,7 @@ package enum Command {
                 .authenticate, .pluginChunk, .pluginSet, .pluginActivate, .pluginVote, .pluginConclude, .importData:
                 .version05
             case .beginHistory, .raiseFeatureLevel, .pluginLogin: .version06
-            case .concede: .version07
+            case .concede, .settings: .version07
             }
         }
     }

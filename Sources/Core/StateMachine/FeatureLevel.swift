@@ -21,7 +21,7 @@ package enum FeatureLevel: UInt8, CaseIterable, Comparable, Sendable, CustomStri
     /// The entry that begins a restored lineage names its revision. The alarm `dispute` exists.
     /// A lineage records its concession. Leaders send commit offers. Records can be compressed with LZ4.
     /// A job records the prefixes that it derives.
-    /// The caller of an entry can be an external user.
+    /// The caller of an entry can be an external user. The cluster stores settings.
     case version07 = 34
 
     package static let oldest = allCases[0]

@@ -116,6 +116,7 @@ extension StateMachine {
             changes.append(meta(StateKey.timers, timers.encoded))
             persistence.frozenTimers = timers
         }
+        changes += settings.changes(since: exchange(&persistence.frozenSettings, with: settings))
         var write = lastWrite.proto
         write.appliedIndex = appliedIndex
         changes.append(meta(StateKey.lastWrite, write.encoded))

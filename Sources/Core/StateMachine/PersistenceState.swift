@@ -11,6 +11,7 @@ struct PersistenceState {
     /// The cluster's plugins as the last commit wrote them.
     var frozenPlugins = PluginState()
     var frozenTimers = TimerTable()
+    var frozenSettings = SettingsHistory()
     var deletedRevisions: [Revision] = []
     var frozenIndex: UInt64 = 0
     var frozenConfState: [UInt8] = []

@@ -12,6 +12,7 @@
 //   meta             newestCommand                    1 byte: the feature level (FeatureLevel.swift)
 //   meta             import                           24 bytes (Import/ImportState.swift); only during an import
 //   meta             timers                           WriteSets/TimerState.swift; absent until a timer has run
+//   meta             settings                         SettingsHistory.swift; absent until settings are applied
 //   meta             history                          Lineage/Lineage.swift; absent in data from before 0.6
 //   meta             lastWrite                        Lineage/ClientWrite.swift; absent in data from before 0.7
 //   meta             termStarts                       Lineage/TermStarts.swift
@@ -67,6 +68,7 @@ package enum StateKey {
     /// The name is that of release 0.5, which wrote lower numbers than its level, or none.
     package static let featureLevel = "newestCommand"
     package static let timers = "timers"
+    package static let settings = "settings"
     /// The state of a migration from etcd.
     package static let importing = "import"
     package static let importedFrom = "importedFrom"

@@ -29,6 +29,7 @@ extension StateMachine {
         auth = AuthState()
         plugins = PluginState()
         timers = TimerTable()
+        settings = SettingsHistory()
         featureLevel = .oldest
         appliedIndex = 0
         appliedTerm = 0
@@ -82,6 +83,10 @@ extension StateMachine {
                 guard let table = try? TimerTable(value) else { return false }
                 timers = table
                 persistence.frozenTimers = table
+            case StateKey.settings:
+                guard let history = try? SettingsHistory(value) else { return false }
+                settings = history
+                persistence.frozenSettings = history
             case StateKey.times:
                 guard let table = try? RevisionTimes(value) else { return false }
                 times = table

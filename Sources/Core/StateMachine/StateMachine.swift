@@ -12,7 +12,8 @@ import MoonraftMVCC
 /// `store.beginBatch()` and `store.endBatch()`.
 package final class StateMachine {
     package let store: MVCCStore
-    package let configuration: StateMachineConfiguration
+    /// Only its quota may change.
+    package var configuration: StateMachineConfiguration
     let reader: RecordReader
     /// `reset` replaces the whole lessor.
     var lessor: Lessor
@@ -35,6 +36,7 @@ package final class StateMachine {
     package internal(set) var plugins = PluginState()
     /// How far the timers and jobs of plugins have come, and what their scripts have missed.
     package internal(set) var timers = TimerTable()
+    package internal(set) var settings = SettingsHistory()
     /// Set while a command with a write set is carried out.
     var openWriteSet: OpenWriteSet?
 
@@ -172,6 +174,7 @@ package final class StateMachine {
         case .memberURLs: try applyMemberURLs(command.body)
         case .beginHistory: try applyBeginHistory(command.body)
         case .concede: try applyConcede(command.body)
+        case .settings: ApplyResult(revision: store.currentRevision, effect: try settings.apply(command.body))
         case .raiseFeatureLevel: try applyRaiseFeatureLevel(command.body)
         case .authenticate: try applyAuthenticate(command.body)
         case .importData: try applyImport(command.body, now: now)

@@ -90,9 +90,7 @@ package final class Node: Sendable {
         do {
             let opened = try OpenedData(options: options, fatal: fatal)
             let status = NodeStatus()
-            status.replicated.publish(opened.machine.auth)
-            status.replicated.plugins.withLock { $0 = opened.machine.plugins }
-            status.replicated.timers.withLock { $0 = opened.machine.timers }
+            status.replicated.publishInitialState(of: opened.machine)
             tokens = SessionTokens(lifetime: options.tokenLifetime)
             logins = PluginLogins(lifetime: options.tokenLifetime)
             let mailbox = Mailbox<ReplicaInput>(capacity: options.mailboxCapacity)
@@ -237,6 +235,8 @@ package final class Node: Sendable {
     package func setWantedMembers(_ wanted: WantedMembers?) { mailbox.post(.wantedMembers(wanted)) }
 
     package func setLeaderPriority(_ priority: Int) { mailbox.post(.leaderPriority(priority)) }
+
+    package func setStoragePolicy(_ policy: StoragePolicy) { mailbox.post(.storagePolicy(policy)) }
 
     /// Sets the keys whose end scripts must see. `status.expiryHandler` gets the expired leases that have such keys.
     package func subscribe(to keys: [KeySubscription]) { mailbox.post(.keySubscriptions(keys)) }

@@ -29,7 +29,7 @@ package struct NodeOptions: Sendable {
     package var backend = BackendConfiguration()
     package var store = MVCCConfiguration()
     package var machine = StateMachineConfiguration()
-    /// The maximum number of requests queued for the replica (`limits.replica-mailbox`).
+    /// The maximum number of requests queued for the replica.
     package var mailboxCapacity = 16_384
     /// A store with this many records keeps a checkpoint of its key index. A smaller one starts in half a second anyway.
     package var savedIndexRecords = 500_000

@@ -314,6 +314,7 @@ final class ReplicaDriver {
         publishAuth()
         publishPlugins()
         publishTimers()
+        parts.status.replicated.publish(replica.machine.settings)
         events.append(.auth(revision: replica.machine.auth.revision))
     }
 
@@ -367,6 +368,7 @@ final class ReplicaDriver {
             events.append(.auth(revision: replica.machine.auth.revision))
             isAuthOutdated = true
         case .pluginsStored, .pluginsProposed, .pluginsDecided: arePluginsOutdated = true
+        case .settingsChanged: parts.status.replicated.publish(replica.machine.settings)
         case .pluginLogin(let login): parts.logins.add(login)
         case .authenticated(let user, let token): parts.tokens.add(token, user: user)
         case .memberUpdated(let id):

@@ -151,7 +151,9 @@ extension PeerIdentity {
     /// Nil if a list is too long or a part is malformed.
     fileprivate init?(_ hello: Format_Hello) {
         guard hello.peerUrls.count <= Hello.maxURLs, let peerInfo = PeerInfo(hello),
-            [hello.plugins, hello.feeds, hello.rates, hello.backups].allSatisfy({ $0.count <= Hello.maxPlugins })
+            [hello.plugins, hello.feeds, hello.rates, hello.backups, hello.settings].allSatisfy({
+                $0.count <= Hello.maxPlugins
+            })
         else { return nil }
         self.init(
             clusterID: hello.clusterID, memberID: MemberID(hello.memberID), name: hello.name, peerURLs: hello.peerUrls,
@@ -160,6 +162,7 @@ extension PeerIdentity {
         feeds = hello.feeds
         rates = hello.rates
         backups = hello.backups
+        settings = hello.settings
         run = hello.run
         asksToJoin = hello.asksToJoin
         self.peerInfo = peerInfo
@@ -178,6 +181,7 @@ extension PeerIdentity {
         hello.feeds = feeds
         hello.rates = rates
         hello.backups = backups
+        hello.settings = settings
         hello.asksToJoin = asksToJoin
     }
 }

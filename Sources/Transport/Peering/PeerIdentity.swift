@@ -27,6 +27,8 @@ package struct PeerIdentity: Sendable, Equatable {
     package var rates: [String] = []
     /// The newest backup that this member knows. The transport only carries it.
     package var backups: [String] = []
+    /// The settings of this member's file that could harm the cluster. The transport only carries them.
+    package var settings: [String] = []
     /// A random number for each run of a process.
     package var run: UInt64 = 0
     /// Identifies its own data directory and those of the members that it knows.

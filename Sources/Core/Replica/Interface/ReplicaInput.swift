@@ -87,6 +87,7 @@ package enum ReplicaInput: Sendable {
     case wantedMembers(WantedMembers?)
     /// The operator has changed `ReplicaConfiguration.handOver.priority`.
     case leaderPriority(Int)
+    indirect case storagePolicy(StoragePolicy)
     case joinRequest(JoinRequest)
     /// The plugins have changed. Expired leases with such keys go to `Effects.expiredLeases`.
     case keySubscriptions([KeySubscription])

@@ -20,7 +20,7 @@ package enum AutoCompaction: Sendable, Equatable {
 ///
 /// Revision mode keeps the last N revisions and compacts every five minutes.
 package struct AutoCompactor {
-    private let mode: AutoCompaction
+    let mode: AutoCompaction
     private var samples: Deque<(time: Instant, revision: Int64)> = []
     private var nextSample: Instant = .distantPast
     private var nextCompaction: Instant = .distantPast

@@ -172,6 +172,16 @@ struct BackendWork {
 
     // MARK: Retention
 
+    /// A compactor whose mode stays keeps its schedule.
+    mutating func adopt(_ policy: StoragePolicy, _ machine: StateMachine, now: Instant) {
+        machine.configuration.quotaBytes = policy.quotaBytes
+        if policy.autoCompaction != autoCompactor.mode {
+            autoCompactor = AutoCompactor(policy.autoCompaction, now: now)
+        }
+        if policy.quotaCompaction != quotaCompactor.mode { quotaCompactor = QuotaCompactor(policy.quotaCompaction) }
+        archivedIndex = policy.archivesEntries ? archivedIndex ?? 0 : nil
+    }
+
     /// Runs at each tick of every member.
     mutating func sampleRevision(_ revision: Int64, now: Instant) {
         autoCompactor.sample(now: now, currentRevision: revision)
@@ -195,7 +205,8 @@ struct BackendWork {
             compactRevision: compactRevision)
     }
 
-    mutating func archived(through index: LogIndex) { archivedIndex = index }
+    /// The last report of an archiver can arrive after the backups have been switched off.
+    mutating func archived(through index: LogIndex) { if archivedIndex != nil { archivedIndex = index } }
 
     mutating func logCompacted(through index: LogIndex) { compactedIndex = index }
 }

@@ -20,7 +20,7 @@ package struct QuotaCompaction: Sendable, Equatable {
 
 /// Decides whether to compact. Pure, like `AutoCompactor`.
 package struct QuotaCompactor {
-    private let mode: QuotaCompaction
+    let mode: QuotaCompaction
     /// The earliest time of the next compaction. It takes some seconds until a
     /// compaction shows in the used space.
     private var next = Instant.distantPast

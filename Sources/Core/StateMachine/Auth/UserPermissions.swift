@@ -135,7 +135,7 @@ extension Command.Kind {
         case .authEnable, .authDisable, .userAdd, .userDelete, .userChangePassword, .userGrantRole, .userRevokeRole,
             .roleAdd, .roleDelete, .roleGrantPermission, .roleRevokePermission:
             .root
-        case .pluginChunk, .pluginSet, .pluginActivate: .root
+        case .pluginChunk, .pluginSet, .pluginActivate, .settings: .root
         // Only members propose these, with origin `core`.
         case .pluginVote, .pluginConclude, .pluginLogin: .root
         }

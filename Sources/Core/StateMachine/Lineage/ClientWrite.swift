@@ -1,6 +1,6 @@
 import MoonraftFormats
 
-/// A log entry with which a client has changed keys, users, roles, plugins or members.
+/// A log entry with which a client has changed keys, users, roles, plugins, settings or members.
 ///
 /// What a cluster does by itself does not count: elections, expiries of leases, timers of plugins, managed membership. Neither do
 /// compactions, leases without keys, and requests that change nothing. Nobody misses any of these if their lineage is given up.
@@ -38,7 +38,7 @@ extension Command {
         switch kind {
         case .put, .deleteRange, .txn, .leaseRevoke: return changesKeys
         case .compact, .leaseGrant: return false
-        case .pluginActivate, .importData: return true
+        case .pluginActivate, .importData, .settings: return true
         default: return kind.changesClientData
         }
     }

@@ -23,6 +23,7 @@ package enum RPCKind: UInt8, CaseIterable, Sendable {
     case auditSearch
     case pluginUpload, pluginPush, pluginActivate, pluginRollback, pluginDeactivate, pluginList, pluginDownload
     case pluginRun, pluginScan
+    case configShow, configApply
     case sinkList, sinkTest, sinkReplay
     /// Not calls: the node creates these records itself.
     case pluginReload, pluginSwitch, summary
@@ -86,6 +87,8 @@ package enum RPCKind: UInt8, CaseIterable, Sendable {
         case .pluginDownload: "plugin_download"
         case .pluginRun: "plugin_run"
         case .pluginScan: "plugin_scan"
+        case .configShow: "config_show"
+        case .configApply: "config_apply"
         case .sinkList: "sink_list"
         case .sinkTest: "sink_test"
         case .sinkReplay: "sink_replay"
@@ -109,7 +112,7 @@ package enum RPCKind: UInt8, CaseIterable, Sendable {
         case .put, .deleteRange, .compact, .leaseGrant, .leaseRevoke, .alarm, .moveLeader, .memberAdd,
             .memberRemove, .memberUpdate, .memberPromote, .defragment, .authEnable, .authDisable, .userAdd, .userDelete,
             .userChangePassword, .userGrantRole, .userRevokeRole, .roleAdd, .roleDelete, .roleGrantPermission,
-            .roleRevokePermission, .importData, .call, .timer, .job, .leaseExpire, .sinkTest, .sinkReplay:
+            .roleRevokePermission, .importData, .configApply, .call, .timer, .job, .leaseExpire, .sinkTest, .sinkReplay:
             true
         default: RPCSet.policyChanges.contains(self)
         }
@@ -134,7 +137,7 @@ package struct RPCSet: OptionSet, Sendable, Hashable {
     package static let authorizable = all.subtracting(policyChanges).subtracting(
         RPCSet([
             .authenticate, .timer, .job, .leaseExpire, .pluginScan, .importData, .dryRun, .auditSearch, .pluginList,
-            .pluginDownload, .sinkList, .sinkTest, .sinkReplay, .summary,
+            .pluginDownload, .configShow, .configApply, .sinkList, .sinkTest, .sinkReplay, .summary,
         ]))
     /// The calls that admission hooks can be bound to.
     static let admissible = RPCSet([

@@ -49,7 +49,8 @@ final class MemberReporter: Sendable {
             case .sinkDeadLetters(let request): steer(request, on: loop) { $0.deadLetters() }
             case .sinkReplay(let request):
                 steer(request, on: loop, ifLate: "it is still queueing the records, and continues") { $0.replay() }
-            case nil: loop.makeSucceededFuture(.with { $0.problem = "does not know this query" })
+            case nil, .settingsShow, .settingsDiff, .settingsCheck:
+                loop.makeSucceededFuture(.with { $0.problem = "does not know this query" })
             }
         return report.map(\.encoded)
     }

@@ -34,7 +34,8 @@ extension RPCStatus {
         // Clients may send the request again.
         case .pluginsChanged: code = .unavailable
         case .pluginsTooLarge: code = .resourceExhausted
-        case .pluginPackageMissing, .pluginSetOutdated, .pluginActivationUnderWay: code = .failedPrecondition
+        case .pluginPackageMissing, .pluginSetOutdated, .pluginActivationUnderWay, .settingsOutdated:
+            code = .failedPrecondition
         case .pluginSetNotFound: code = .notFound
         }
         self.init(code, error.message, reason: Self.reason(for: error))

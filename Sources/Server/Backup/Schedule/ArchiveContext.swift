@@ -79,13 +79,16 @@ final class ArchiveContext: Sendable {
     let shared: SharedBackups
     let clock: ArchiveClock
     let view: @Sendable () -> BackupView
+    /// Whether the member's settings are no longer `options` and `store`. Another archiver is then about to take over.
+    let isOutdated: @Sendable () -> Bool
     let statistics = Mutex(BackupStatistics())
     let progress = Mutex(Progress())
     let isStopping = Atomic(false)
 
     init(
         _ options: BackupOptions, store: any ObjectStore, node: Node, shared: SharedBackups,
-        clock: ArchiveClock = .system, view: @escaping @Sendable () -> BackupView
+        clock: ArchiveClock = .system, view: @escaping @Sendable () -> BackupView,
+        isOutdated: @escaping @Sendable () -> Bool = { false }
     ) {
         self.options = options
         self.store = store
@@ -94,6 +97,7 @@ final class ArchiveContext: Sendable {
         self.shared = shared
         self.clock = clock
         self.view = view
+        self.isOutdated = isOutdated
     }
 
     /// While members differ, this one may have the wrong data, which must not replace good backups. What no client may read is not
@@ -101,6 +105,7 @@ final class ArchiveContext: Sendable {
     /// its lineage.
     var mayWrite: Bool {
         !node.status.hasCorruptAlarm && node.status.serving == .yes && node.status.isPublished.load(ordering: .relaxed)
+            && !isOutdated()
     }
 
     /// A store that ends its own calls gets no limit, because only the store sees whether a transfer moves.
@@ -110,7 +115,7 @@ final class ArchiveContext: Sendable {
 
     /// Lists the archive, and compares it with what this member has written.
     ///
-    /// - Throws: also if the archive belongs to another cluster.
+    /// - Throws: also if the archive belongs to another cluster, or is encrypted and this member has no recipients.
     func scan(on workers: StoreWorkers) throws -> BackupPlan {
         let (written, scan) = progress.withLock { ($0.needsBase ? nil : $0.run, $0.listing.beginScan()) }
         func lacksWritten(_ timeline: Timeline) -> Bool {
@@ -131,6 +136,7 @@ final class ArchiveContext: Sendable {
             if let lostThrough { progress.lostThrough = lostThrough }
         }
         try ArchiveOwnership.check(names, cluster: node.clusterID, allowed: options.allowedCluster)
+        try options.checkEncryption(of: names)
         if lostThrough != nil {
             statistics.withLock { $0.failures += 1 }
             node.report(.note(.warning, "objects have disappeared from \(store.location); a base backup will follow"))
@@ -162,6 +168,7 @@ final class ArchiveContext: Sendable {
 
     /// Tells the other members and the metrics what can be restored.
     func publishStatus() {
+        if isOutdated() { return }
         let view = view()
         let windows = shared.windows
         let peers = (options.everyMember ? [] : view.reachable.sorted()).map {
@@ -241,14 +248,16 @@ final class ArchiveContext: Sendable {
     /// For a stop whose last step has failed. That is harmless if all entries can be restored already.
     func warnOfUnarchivedChanges(because reason: String) {
         let archived = progress.withLock { $0.needsBase ? 0 : $0.run?.index ?? $0.announcedIndex }
-        guard options.changeInterval > .zero, archived < node.status.appliedIndex.load(ordering: .relaxed) else {
+        guard !isOutdated(), options.changeInterval > .zero,
+            archived < node.status.appliedIndex.load(ordering: .relaxed)
+        else {
             return
         }
         node.report(.note(.warning, "this member stops, and the last changes may not be archived: \(reason)"))
     }
 
     func reportFailure(_ error: any Error) {
-        if isStopping.load(ordering: .relaxed) { return }
+        if isStopping.load(ordering: .relaxed) || isOutdated() { return }
         statistics.withLock { $0.failures += 1 }
         node.report(.backupFailed(directory: store.location, reason: "\(error)"))
     }

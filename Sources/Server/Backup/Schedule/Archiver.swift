@@ -19,11 +19,12 @@ package final class Archiver: Sendable {
     /// - Parameters:
     ///   - shared: tells the other members what this one has archived.
     ///   - view: what this member knows about its cluster now. Any thread.
+    ///   - isOutdated: whether the member has other settings by now. From then on nothing is added or deleted. Any thread.
     package init(
         _ options: BackupOptions, store: any ObjectStore, node: Node, shared: SharedBackups,
-        view: @escaping @Sendable () -> BackupView
+        view: @escaping @Sendable () -> BackupView, isOutdated: @escaping @Sendable () -> Bool = { false }
     ) {
-        context = ArchiveContext(options, store: store, node: node, shared: shared, view: view)
+        context = ArchiveContext(options, store: store, node: node, shared: shared, view: view, isOutdated: isOutdated)
     }
 
     package var options: BackupOptions { context.options }

@@ -22,7 +22,7 @@ package struct BackupOptions: Equatable, Sendable {
     package init() {}
 
     /// How long each point stays restorable.
-    var keptSeconds: Int64 { retentionSeconds > 0 ? retentionSeconds : Int64(keep - 1) * intervalSeconds }
+    package var keptSeconds: Int64 { retentionSeconds > 0 ? retentionSeconds : Int64(keep - 1) * intervalSeconds }
 
     /// See ``BackupName/recipients``.
     var recipientsHash: UInt32? {

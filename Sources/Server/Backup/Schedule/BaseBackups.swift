@@ -217,6 +217,7 @@ final class BaseBackups {
             { append in
                 let (size, digest) = try context.copier.copy(backend, progress: job.noteProgress, to: append)
                 byteCount = size
+                if context.isOutdated() { throw ArchiveError("the settings have changed during the copy") }
                 try job.proceed()
                 try append(digest)
             } check: { path in

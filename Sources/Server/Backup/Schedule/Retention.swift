@@ -94,6 +94,7 @@ final class Retention {
     ///
     /// - Returns: the deleted base backups.
     private func remove(_ bases: [BackupName], limit: Int = .max, _ plan: BackupPlan) throws -> [BackupName] {
+        if context.isOutdated() { return [] }
         // The window in the status must not begin with a deleted backup.
         defer { if !bases.isEmpty { _ = try? context.scan(on: workers) } }
         let (removed, refusals) = try workers.run { [store = context.store, now] job in

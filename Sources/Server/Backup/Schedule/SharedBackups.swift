@@ -73,6 +73,9 @@ package final class SharedBackups: Sendable {
         }
     }
 
+    /// Takes back all reports, because this member no longer writes that archive.
+    package func withdraw() { update { $0 = Announcements() } }
+
     private func update(_ change: (inout Announcements) -> Void) {
         // Sending under the lock keeps the reports of two threads in order.
         reported.withLock { reported in

@@ -65,7 +65,19 @@ struct NewMember {
         try backend.update { transaction throws(BackendError) in
             for bucket in [BackendBucket.members, .membersRemoved, .alarm] { try transaction.clear(bucket) }
             for change in changes { try transaction.write(change) }
+            try Self.markSettingsAsRestored(in: transaction)
         }
+    }
+
+    private static func markSettingsAsRestored(in transaction: BackendTransaction) throws(BackendError) {
+        let stored = try Array(StateKey.settings.utf8).withRawBytes { key throws(BackendError) in
+            // The start rejects a malformed value.
+            try transaction.get(.meta, key: key).flatMap { try? SettingsHistory($0) }
+        }
+        guard let stored else { return }
+        var marked = stored
+        marked.markAsRestored()
+        for change in marked.changes(since: stored) { try transaction.write(change) }
     }
 
     private func appendEntries(to log: WAL) throws(WALError) {

@@ -1,4 +1,5 @@
 import MoonraftStateMachine
+import MoonraftThreads
 import Synchronization
 
 /// Copies of small parts of the state machine. The turn writes each one when it has changed.
@@ -7,6 +8,10 @@ package struct ReplicatedState: ~Copyable, Sendable {
     package let plugins = Mutex(PluginState())
     /// The timers and jobs of plugins, just as new.
     package let timers = Mutex(TimerTable())
+    /// The settings of the cluster, just as new.
+    package let settings = Mutex(SettingsHistory())
+    /// Gets the current version in the turn that has changed it. It must not block.
+    package let settingsHandler = Callback<SettingsVersion>()
     /// When the revisions were written, just as new.
     package let times = Mutex(RevisionTimes())
     /// `AuthState.activeRevision` of the users and roles in `auth`; 0 while authentication is off.
@@ -21,9 +26,21 @@ package struct ReplicatedState: ~Copyable, Sendable {
     var auth: AuthState { authState.withLock { $0 } }
     var featureLevel: FeatureLevel { FeatureLevel(atMost: UInt32(featureLevelNumber.load(ordering: .relaxed))) }
 
+    func publishInitialState(of machine: StateMachine) {
+        publish(machine.auth)
+        plugins.withLock { $0 = machine.plugins }
+        timers.withLock { $0 = machine.timers }
+        publish(machine.settings)
+    }
+
     func publish(_ auth: AuthState) {
         authState.withLock { $0 = auth }
         authRevision.store(auth.activeRevision, ordering: .releasing)
+    }
+
+    func publish(_ history: SettingsHistory) {
+        settings.withLock { $0 = history }
+        settingsHandler(history.current)
     }
 
     func publish(_ level: FeatureLevel) { featureLevelNumber.store(level.rawValue, ordering: .relaxed) }

@@ -3,7 +3,13 @@ final class ClientTable {
     /// The member itself: its timers, and the delivery of events.
     let member = Client(name: "member")
 
-    private let weights: ClientWeights
+    var weights: ClientWeights {
+        didSet {
+            for client in clients.values {
+                if let user = client.user { client.weight = weights.weight(of: user, client.roles) }
+            }
+        }
+    }
     private var clients: [String: Client] = [:]
     private var purgeThreshold = ClientTable.minPurgeThreshold
 

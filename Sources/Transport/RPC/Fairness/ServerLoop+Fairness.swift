@@ -3,6 +3,9 @@
 import NIOCore
 
 extension ServerLoop {
+    /// Also applies to the clients that are connected.
+    package func setWeights(_ weights: ClientWeights) { clients.weights = weights }
+
     /// Shorter waits occur without overload too.
     private static let minReportedDelay = TimeAmount.milliseconds(20)
 

@@ -1,0 +1,10 @@
+/// How much a member stores, and for how long. An operator can change it while the member runs.
+package struct StoragePolicy: Sendable {
+    /// As `StateMachineConfiguration.quotaBytes`.
+    package var quotaBytes: Int64 = 0
+    package var autoCompaction = AutoCompaction.off
+    package var quotaCompaction = QuotaCompaction()
+    package var archivesEntries = false
+
+    package init() {}
+}
