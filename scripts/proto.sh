@@ -20,7 +20,7 @@ generate() {
         --swift_opt=Visibility=Package --swift_opt=FileNaming=DropPath "$@"
 }
 
-admin=(proto/console.proto proto/diagnosis.proto proto/inspection.proto proto/settings.proto proto/signon.proto)
+admin=(proto/{console,diagnosis,holdings,inspection,settings,signon}.proto)
 wire=()
 for file in proto/*.proto; do [[ " ${admin[*]} " == *" $file "* ]] || wire+=("$file"); done
 

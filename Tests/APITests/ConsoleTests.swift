@@ -107,7 +107,7 @@ import Testing
 
     @Test func theActivityIsSentOnlyWhenItChanges() throws {
         try withStillNode { still in
-            let activity = ConsoleActivity(node: still.node, policy: nil)
+            let activity = ConsoleActivity(policy: nil)
             activity.begin()
             activity.update()
             #expect(activity.changes == nil)
@@ -116,19 +116,15 @@ import Testing
         }
     }
 
-    @Test func theActivityShowsLeasesAndDecisionsWhileSomebodyWatches() throws {
+    @Test func theActivityShowsDecisionsWhileSomebodyWatches() throws {
         try withNode(plugin: (["authz"], "return { authz = function(req) return req.key ~= 'bad' end }")) { served in
-            #expect(served.grantLease(7) == .ok && served.call(.put, Encoded.put("k", lease: 7)) == .ok)
-            let activity = ConsoleActivity(node: served.node, policy: try served.engine())
+            let activity = ConsoleActivity(policy: try served.engine())
             func shown() -> Moonraftpb_ConsoleActivityResponse? {
                 activity.update()
                 return try? Moonraftpb_ConsoleActivityResponse(serializedBytes: activity.everything)
             }
             activity.begin()
             #expect(served.write("bad") == .permissionDenied)
-            #expect(eventually { shown()?.leases.isEmpty == false })
-            let lease = try #require(shown()?.leases.first)
-            #expect(lease.id == 7 && lease.grantedTtl == 600 && lease.keys == 1 && (500...600).contains(lease.ttl))
             #expect(shown()?.decisions.map { "\($0.key.asText) \($0.verdict)" } == ["bad deny"])
             activity.end()
             #expect(served.write("bad") == .permissionDenied)

@@ -26,7 +26,7 @@ import Testing
             auth/user/changepw UserChangePassword auth/user/grant UserGrantRole auth/user/revoke UserRevokeRole
             auth/role/add RoleAdd auth/role/get RoleGet auth/role/list RoleList auth/role/delete RoleDelete
             auth/role/grant RoleGrantPermission auth/role/revoke RoleRevokePermission lock/lock Lock lock/unlock Unlock
-            procedure/call Call
+            procedure/call Call holdings/list List holdings/end End
             election/campaign Campaign election/proclaim Proclaim election/leader Leader election/observe Observe
             election/resign Resign console/figures Figures console/activity Activity console/viewer Viewer
             inspection/dryrun DryRun inspection/history History inspection/usage Usage inspection/audit Audit

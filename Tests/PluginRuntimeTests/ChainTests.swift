@@ -392,7 +392,7 @@ import Testing
         #expect(
             unseen.filter { !$0.hasPrefix("plugin_") } == [
                 "authenticate", "timer", "job", "lease_expire", "import", "dry_run", "audit_search", "config_show",
-                "config_apply", "sink_list",
+                "config_apply", "holding_list", "holding_end", "sink_list",
                 "sink_test", "sink_replay", "summary",
             ])
         #expect(unseen.count == 24)

@@ -89,7 +89,7 @@ import Testing
             member_update member_promote auth_enable auth_disable user_add user_delete user_change_password \
             user_grant_role user_revoke_role role_add role_delete role_grant_permission role_revoke_permission \
             call timer job lease_expire import plugin_upload plugin_push plugin_activate plugin_rollback \
-            plugin_deactivate plugin_run config_apply sink_test sink_replay plugin_reload plugin_switch
+            plugin_deactivate plugin_run config_apply holding_end sink_test sink_replay plugin_reload plugin_switch
             """
         let found = RPCKind.allCases.filter { PluginRequest(rpc: $0).isWrite }.map { "\($0.name)" }
         #expect(found.joined(separator: " ") == writing)

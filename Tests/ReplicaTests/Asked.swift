@@ -12,7 +12,7 @@ final class Asked: ResponseWaiter, @unchecked Sendable {
         case rejected(NodeError)
         case leaseRenewed(timeToLiveSeconds: Int64?)
         case leaseTimeToLive(LeaseStatus?)
-        case nextLeases([EndingLease]?)
+        case leaseSummaries([LeaseSummary])
         case membershipChanged([Member])
         case defragmented(failure: String?)
         case readReady, leadershipTransferred, committedToBackend
@@ -70,8 +70,8 @@ extension ReplicaInput {
         .leaseTimeToLive(id, withKeys: withKeys, asked.waiter { .leaseTimeToLive($0) })
     }
 
-    static func nextLeases(_ limit: Int, _ asked: Asked) -> Self {
-        .nextLeases(limit, asked.waiter { .nextLeases($0) })
+    static func leaseSummaries(_ limit: Int, _ asked: Asked) -> Self {
+        .leaseSummaries(limit, asked.waiter { .leaseSummaries($0) })
     }
 
     static func changeMembership(_ changes: [MembershipChange], _ asked: Asked) -> Self {

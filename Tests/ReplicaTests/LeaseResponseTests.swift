@@ -66,17 +66,17 @@ import Testing
         #expect(try status(7, withKeys: false, cluster, at: next)?.remainingSeconds == (members == 1 ? 59 : 60))
     }
 
-    @Test func onlyTheLeaderKnowsWhichLeasesEndNext() throws {
+    @Test func onlyTheLeaderKnowsTheRemainingTimeOfALease() throws {
         let cluster = try Cluster.led()
-        for id in [30, 10, 20] as [Int64] { try cluster.propose(Command.leaseGrant(id: id, ttlSeconds: id), by: 1) }
-        func next(at id: MemberID) throws -> [Int64]? {
-            let asked = try cluster.ask(id) { .nextLeases(2, $0) }
-            if case .nextLeases(let leases)? = asked.responses.first { return leases?.map(\.id) }
-            return []
+        try cluster.propose(Command.leaseGrant(id: 30, ttlSeconds: 30), by: 1)
+        func knowsTime(_ id: MemberID) throws -> Bool {
+            let asked = try cluster.ask(id) { .leaseSummaries(2, $0) }
+            guard case .leaseSummaries(let leases)? = asked.responses.first else { return false }
+            return leases.first?.remainingSeconds != nil
         }
-        #expect(try next(at: 1) == [10, 20] && next(at: 2) == nil)
+        #expect(try knowsTime(1) && !knowsTime(2))
         try cluster.elect(2)
-        #expect(try next(at: 2) == [10, 20] && next(at: 1) == nil)
+        #expect(try knowsTime(2) && !knowsTime(1))
     }
 
     @Test func theLeaderWakesForALeaseThatEndsBetweenTwoTicks() throws {

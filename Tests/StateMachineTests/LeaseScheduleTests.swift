@@ -59,8 +59,8 @@ import Testing
         machine.state.promote(now: machine.now, extendMilliseconds: 3000)
         for (clock, left) in [(0, 5), (4000, 4), (20_000, 0)] as [(Int64, Int64)] {
             machine.clock = clock
-            let expected = EndingLease(id: 1, grantedTTLSeconds: 5, remainingSeconds: left, keyCount: 0)
-            #expect(machine.state.nextLeases(1, now: machine.now) == [expected] && machine.secondsLeft(1) == left)
+            #expect(machine.state.leaseSummaries(1, now: machine.now).map(\.remainingSeconds) == [left])
+            #expect(machine.secondsLeft(1) == left)
         }
     }
 

@@ -60,19 +60,17 @@ import Testing
         #expect(machine.state.leaseIDs() == [5, 9, 2, 7])
     }
 
-    @Test func theNextLeasesAreThoseThatEndFirst() {
+    @Test func aSummaryKeepsTheKeysThatItsLeaseHad() {
         let machine = leader()
-        for (id, ttl) in [(1, 50), (2, 60), (3, 80), (4, 200)] as [(Int64, Int64)] { machine.grant(id, ttl: ttl) }
+        machine.grant(1, ttl: 50)
+        machine.grant(2, ttl: 60)
         machine.put("a", "1", lease: 2)
         machine.clock += 40_000
-        // It ends after 90 seconds now, but keeps its place in the queue.
-        #expect(machine.state.leaseRenew(1, now: machine.now) == .renewed(ttlSeconds: 50))
-        let next = machine.state.nextLeases(2, now: machine.now)
-        #expect(next?.map(\.id) == [2, 3])
-        #expect(next?.map(\.remainingSeconds) == [20, 40])
-        #expect(next?.map(\.keyCount) == [1, 0])
-        #expect(machine.state.nextLeases(9, now: machine.now)?.map(\.id) == [2, 3, 1, 4])
-        #expect(Machine().state.nextLeases(9, now: machine.now) == nil)
+        let summaries = machine.state.leaseSummaries(9, now: machine.now).sorted { $0.id < $1.id }
+        machine.put("b", "1", lease: 2)
+        #expect(summaries.map(\.remainingSeconds) == [10, 20])
+        #expect(summaries.map(\.keys) == [[], [Array("a".utf8)]])
+        #expect(machine.state.leaseSummaries(1, now: machine.now).count == 1)
     }
 
     // MARK: Keys

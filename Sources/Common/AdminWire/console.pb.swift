@@ -320,9 +320,6 @@ package nonisolated struct Moonraftpb_ConsoleActivityResponse: Sendable {
 
   package var moreRecords: Bool = false
 
-  /// The leases that end next. Only the leader knows.
-  package var leases: [Moonraftpb_ConsoleLease] = []
-
   /// The loaded plugins as a JSON array; empty if nothing has changed since the last message.
   package var plugins: String = String()
 
@@ -358,24 +355,6 @@ package nonisolated struct Moonraftpb_ConsoleDecision: Sendable {
   package var peer: String = String()
 
   package var microseconds: UInt64 = 0
-
-  package var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  package init() {}
-}
-
-package nonisolated struct Moonraftpb_ConsoleLease: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  package var id: Int64 = 0
-
-  package var ttl: Int64 = 0
-
-  package var grantedTtl: Int64 = 0
-
-  package var keys: UInt64 = 0
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -865,7 +844,7 @@ nonisolated extension Moonraftpb_ConsoleActivityRequest: SwiftProtobuf.Message, 
 
 nonisolated extension Moonraftpb_ConsoleActivityResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ConsoleActivityResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}decisions\0\u{3}more_decisions\0\u{1}records\0\u{3}more_records\0\u{2}\u{2}leases\0\u{1}plugins\0\u{c}\u{5}\u{1}")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}decisions\0\u{3}more_decisions\0\u{1}records\0\u{3}more_records\0\u{2}\u{3}plugins\0\u{c}\u{5}\u{1}\u{c}\u{6}\u{1}")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -877,7 +856,6 @@ nonisolated extension Moonraftpb_ConsoleActivityResponse: SwiftProtobuf.Message,
       case 2: try { try decoder.decodeSingularUInt64Field(value: &self.moreDecisions) }()
       case 3: try { try decoder.decodeRepeatedStringField(value: &self.records) }()
       case 4: try { try decoder.decodeSingularBoolField(value: &self.moreRecords) }()
-      case 6: try { try decoder.decodeRepeatedMessageField(value: &self.leases) }()
       case 7: try { try decoder.decodeSingularStringField(value: &self.plugins) }()
       default: break
       }
@@ -897,9 +875,6 @@ nonisolated extension Moonraftpb_ConsoleActivityResponse: SwiftProtobuf.Message,
     if self.moreRecords != false {
       try visitor.visitSingularBoolField(value: self.moreRecords, fieldNumber: 4)
     }
-    if !self.leases.isEmpty {
-      try visitor.visitRepeatedMessageField(value: self.leases, fieldNumber: 6)
-    }
     if !self.plugins.isEmpty {
       try visitor.visitSingularStringField(value: self.plugins, fieldNumber: 7)
     }
@@ -911,7 +886,6 @@ nonisolated extension Moonraftpb_ConsoleActivityResponse: SwiftProtobuf.Message,
     if lhs.moreDecisions != rhs.moreDecisions {return false}
     if lhs.records != rhs.records {return false}
     if lhs.moreRecords != rhs.moreRecords {return false}
-    if lhs.leases != rhs.leases {return false}
     if lhs.plugins != rhs.plugins {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
@@ -988,51 +962,6 @@ nonisolated extension Moonraftpb_ConsoleDecision: SwiftProtobuf.Message, SwiftPr
     if lhs.user != rhs.user {return false}
     if lhs.peer != rhs.peer {return false}
     if lhs.microseconds != rhs.microseconds {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Moonraftpb_ConsoleLease: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  package static let protoMessageName: String = _protobuf_package + ".ConsoleLease"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}ID\0\u{1}TTL\0\u{3}granted_TTL\0\u{1}keys\0")
-
-  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularInt64Field(value: &self.id) }()
-      case 2: try { try decoder.decodeSingularInt64Field(value: &self.ttl) }()
-      case 3: try { try decoder.decodeSingularInt64Field(value: &self.grantedTtl) }()
-      case 4: try { try decoder.decodeSingularUInt64Field(value: &self.keys) }()
-      default: break
-      }
-    }
-  }
-
-  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    if self.id != 0 {
-      try visitor.visitSingularInt64Field(value: self.id, fieldNumber: 1)
-    }
-    if self.ttl != 0 {
-      try visitor.visitSingularInt64Field(value: self.ttl, fieldNumber: 2)
-    }
-    if self.grantedTtl != 0 {
-      try visitor.visitSingularInt64Field(value: self.grantedTtl, fieldNumber: 3)
-    }
-    if self.keys != 0 {
-      try visitor.visitSingularUInt64Field(value: self.keys, fieldNumber: 4)
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  package static func ==(lhs: Moonraftpb_ConsoleLease, rhs: Moonraftpb_ConsoleLease) -> Bool {
-    if lhs.id != rhs.id {return false}
-    if lhs.ttl != rhs.ttl {return false}
-    if lhs.grantedTtl != rhs.grantedTtl {return false}
-    if lhs.keys != rhs.keys {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -8,7 +8,7 @@
 // For information on using the generated types, please see the documentation:
 //   https://github.com/apple/swift-protobuf/
 
-// Questions about a cluster that change nothing, and the calls about its sinks. Only Moonraft has these services.
+// Questions about a cluster that change nothing, and the calls about its sinks and clients. Only Moonraft has these services.
 
 #if canImport(FoundationEssentials)
 import FoundationEssentials
@@ -27,6 +27,39 @@ import MoonraftWire
 fileprivate nonisolated struct _GeneratedWithProtocGenSwiftVersion: SwiftProtobuf.ProtobufAPIVersionCheck {
   struct _2: SwiftProtobuf.ProtobufAPIVersion_2 {}
   typealias Version = _2
+}
+
+package nonisolated struct Moonraftpb_HoldingsResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var header: MoonraftWire.Etcdserverpb_ResponseHeader {
+    get {_header ?? MoonraftWire.Etcdserverpb_ResponseHeader()}
+    set {_header = newValue}
+  }
+  /// Returns true if `header` has been explicitly set.
+  package var hasHeader: Bool {self._header != nil}
+  /// Clears the value of `header`. Subsequent reads from it will return its default value.
+  package mutating func clearHeader() {self._header = nil}
+
+  package var list: Moonraftpb_HoldingList {
+    get {_list ?? Moonraftpb_HoldingList()}
+    set {_list = newValue}
+  }
+  /// Returns true if `list` has been explicitly set.
+  package var hasList: Bool {self._list != nil}
+  /// Clears the value of `list`. Subsequent reads from it will return its default value.
+  package mutating func clearList() {self._list = nil}
+
+  package var problems: [Moonraftpb_MemberProblem] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _header: MoonraftWire.Etcdserverpb_ResponseHeader? = nil
+  fileprivate var _list: Moonraftpb_HoldingList? = nil
 }
 
 package nonisolated struct Moonraftpb_DryRunRequest: Sendable {
@@ -851,6 +884,22 @@ package nonisolated struct Moonraftpb_MemberQuery: Sendable {
     set {query = .settingsCheck(newValue)}
   }
 
+  package var holdings: Moonraftpb_HoldingsRequest {
+    get {
+      if case .holdings(let v)? = query {return v}
+      return Moonraftpb_HoldingsRequest()
+    }
+    set {query = .holdings(newValue)}
+  }
+
+  package var endHolding: Moonraftpb_EndHoldingRequest {
+    get {
+      if case .endHolding(let v)? = query {return v}
+      return Moonraftpb_EndHoldingRequest()
+    }
+    set {query = .endHolding(newValue)}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package nonisolated enum OneOf_Query: Equatable, Sendable {
@@ -865,6 +914,8 @@ package nonisolated struct Moonraftpb_MemberQuery: Sendable {
     case settingsDiff(Moonraftpb_SettingsRequest)
     /// Like a diff, but the member also tries the archive of backups.
     case settingsCheck(Moonraftpb_SettingsRequest)
+    case holdings(Moonraftpb_HoldingsRequest)
+    case endHolding(Moonraftpb_EndHoldingRequest)
 
   }
 
@@ -925,6 +976,15 @@ package nonisolated struct Moonraftpb_MemberReport: @unchecked Sendable {
   /// Clears the value of `settings`. Subsequent reads from it will return its default value.
   package mutating func clearSettings() {_uniqueStorage()._settings = nil}
 
+  package var holdings: Moonraftpb_HoldingList {
+    get {_storage._holdings ?? Moonraftpb_HoldingList()}
+    set {_uniqueStorage()._holdings = newValue}
+  }
+  /// Returns true if `holdings` has been explicitly set.
+  package var hasHoldings: Bool {_storage._holdings != nil}
+  /// Clears the value of `holdings`. Subsequent reads from it will return its default value.
+  package mutating func clearHoldings() {_uniqueStorage()._holdings = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -935,6 +995,50 @@ package nonisolated struct Moonraftpb_MemberReport: @unchecked Sendable {
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
 
 fileprivate nonisolated let _protobuf_package = "moonraftpb"
+
+nonisolated extension Moonraftpb_HoldingsResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".HoldingsResponse"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}list\0\u{1}problems\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._header) }()
+      case 2: try { try decoder.decodeSingularMessageField(value: &self._list) }()
+      case 3: try { try decoder.decodeRepeatedMessageField(value: &self.problems) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._header {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    try { if let v = self._list {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+    } }()
+    if !self.problems.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.problems, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Moonraftpb_HoldingsResponse, rhs: Moonraftpb_HoldingsResponse) -> Bool {
+    if lhs._header != rhs._header {return false}
+    if lhs._list != rhs._list {return false}
+    if lhs.problems != rhs.problems {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
 
 nonisolated extension Moonraftpb_DryRunRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".DryRunRequest"
@@ -2357,7 +2461,7 @@ nonisolated extension Moonraftpb_MemberProblem: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Moonraftpb_MemberQuery: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MemberQuery"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}audit\0\u{1}plugins\0\u{1}diagnose\0\u{3}sink_status\0\u{3}sink_test\0\u{3}sink_dead_letters\0\u{3}sink_replay\0\u{4}\u{d}settings_show\0\u{3}settings_diff\0\u{3}settings_check\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}audit\0\u{1}plugins\0\u{1}diagnose\0\u{3}sink_status\0\u{3}sink_test\0\u{3}sink_dead_letters\0\u{3}sink_replay\0\u{2}\u{5}holdings\0\u{3}end_holding\0\u{4}\u{7}settings_show\0\u{3}settings_diff\0\u{3}settings_check\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2456,6 +2560,32 @@ nonisolated extension Moonraftpb_MemberQuery: SwiftProtobuf.Message, SwiftProtob
           self.query = .sinkReplay(v)
         }
       }()
+      case 12: try {
+        var v: Moonraftpb_HoldingsRequest?
+        var hadOneofValue = false
+        if let current = self.query {
+          hadOneofValue = true
+          if case .holdings(let m) = current {v = m}
+        }
+        try decoder.decodeSingularMessageField(value: &v)
+        if let v = v {
+          if hadOneofValue {try decoder.handleConflictingOneOf()}
+          self.query = .holdings(v)
+        }
+      }()
+      case 13: try {
+        var v: Moonraftpb_EndHoldingRequest?
+        var hadOneofValue = false
+        if let current = self.query {
+          hadOneofValue = true
+          if case .endHolding(let m) = current {v = m}
+        }
+        try decoder.decodeSingularMessageField(value: &v)
+        if let v = v {
+          if hadOneofValue {try decoder.handleConflictingOneOf()}
+          self.query = .endHolding(v)
+        }
+      }()
       case 20: try {
         var v: Moonraftpb_SettingsRequest?
         var hadOneofValue = false
@@ -2534,6 +2664,14 @@ nonisolated extension Moonraftpb_MemberQuery: SwiftProtobuf.Message, SwiftProtob
       guard case .sinkReplay(let v)? = self.query else { preconditionFailure() }
       try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
     }()
+    case .holdings?: try {
+      guard case .holdings(let v)? = self.query else { preconditionFailure() }
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 12)
+    }()
+    case .endHolding?: try {
+      guard case .endHolding(let v)? = self.query else { preconditionFailure() }
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 13)
+    }()
     case .settingsShow?: try {
       guard case .settingsShow(let v)? = self.query else { preconditionFailure() }
       try visitor.visitSingularMessageField(value: v, fieldNumber: 20)
@@ -2560,7 +2698,7 @@ nonisolated extension Moonraftpb_MemberQuery: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Moonraftpb_MemberReport: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MemberReport"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}records\0\u{1}more\0\u{1}plugins\0\u{1}problem\0\u{1}failures\0\u{1}diagnosis\0\u{1}sinks\0\u{2}\u{d}settings\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}records\0\u{1}more\0\u{1}plugins\0\u{1}problem\0\u{1}failures\0\u{1}diagnosis\0\u{1}sinks\0\u{2}\u{5}holdings\0\u{2}\u{8}settings\0")
 
   fileprivate class _StorageClass {
     var _records: [String] = []
@@ -2571,6 +2709,7 @@ nonisolated extension Moonraftpb_MemberReport: SwiftProtobuf.Message, SwiftProto
     var _diagnosis: Moonraftpb_DiagnosisReport? = nil
     var _sinks: [Moonraftpb_SinkReport] = []
     var _settings: Moonraftpb_MemberSettings? = nil
+    var _holdings: Moonraftpb_HoldingList? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -2589,6 +2728,7 @@ nonisolated extension Moonraftpb_MemberReport: SwiftProtobuf.Message, SwiftProto
       _diagnosis = source._diagnosis
       _sinks = source._sinks
       _settings = source._settings
+      _holdings = source._holdings
     }
   }
 
@@ -2614,6 +2754,7 @@ nonisolated extension Moonraftpb_MemberReport: SwiftProtobuf.Message, SwiftProto
         case 5: try { try decoder.decodeRepeatedMessageField(value: &_storage._failures) }()
         case 6: try { try decoder.decodeSingularMessageField(value: &_storage._diagnosis) }()
         case 7: try { try decoder.decodeRepeatedMessageField(value: &_storage._sinks) }()
+        case 12: try { try decoder.decodeSingularMessageField(value: &_storage._holdings) }()
         case 20: try { try decoder.decodeSingularMessageField(value: &_storage._settings) }()
         default: break
         }
@@ -2648,6 +2789,9 @@ nonisolated extension Moonraftpb_MemberReport: SwiftProtobuf.Message, SwiftProto
       if !_storage._sinks.isEmpty {
         try visitor.visitRepeatedMessageField(value: _storage._sinks, fieldNumber: 7)
       }
+      try { if let v = _storage._holdings {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 12)
+      } }()
       try { if let v = _storage._settings {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 20)
       } }()
@@ -2668,6 +2812,7 @@ nonisolated extension Moonraftpb_MemberReport: SwiftProtobuf.Message, SwiftProto
         if _storage._diagnosis != rhs_storage._diagnosis {return false}
         if _storage._sinks != rhs_storage._sinks {return false}
         if _storage._settings != rhs_storage._settings {return false}
+        if _storage._holdings != rhs_storage._holdings {return false}
         return true
       }
       if !storagesAreEqual {return false}

@@ -116,8 +116,8 @@ package final class Replica {
         case .dryRun(let entry, let waiter):
             respond(waiter, .success(backend.isInstalling ? nil : machine.dryRun(entry)))
         case .leases(let user, let waiter): respond(waiter, .success(machine.leaseIDs(for: user)))
-        case .nextLeases(let limit, let waiter):
-            respond(waiter, .success(machine.nextLeases(limit, now: leases.time(at: now))))
+        case .leaseSummaries(let limit, let waiter):
+            respond(waiter, .success(machine.leaseSummaries(limit, now: leases.time(at: now))))
         case .members(let waiter): respond(waiter, .success(machine.members))
         case .alarms(let waiter): respond(waiter, .success(Alarm.onTheWire(machine.alarms)))
         case .changeMembership(let changes, let waiter):

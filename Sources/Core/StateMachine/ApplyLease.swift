@@ -93,8 +93,10 @@ extension StateMachine {
         lessor.status(id, now: now, withKeys: withKeys)
     }
 
-    /// The leases that expire next, at most `limit`. Nil unless this member is the leader.
-    package func nextLeases(_ limit: Int, now: LeaseTime) -> [EndingLease]? { lessor.next(limit, now: now) }
+    /// At most `limit` leases, in no order. Nothing replicated may depend on them.
+    package func leaseSummaries(_ limit: Int, now: LeaseTime) -> [LeaseSummary] {
+        lessor.summaries(atMost: limit, now: now)
+    }
 
     /// The ids of all leases, by expiry, then in the order of their grants.
     package func leaseIDs() -> [Int64] { lessor.idsByExpiry }

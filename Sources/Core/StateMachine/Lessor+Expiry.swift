@@ -28,47 +28,22 @@ extension Lessor {
 
     func status(_ id: Int64, now: LeaseTime, withKeys: Bool) -> LeaseStatus? {
         guard let lease = lease(id) else { return nil }
-        // After a change of leader a lease may last longer than it was granted for. The reported time is capped at the
-        // TTL.
-        let left = min(lease.expiry.milliseconds(since: now) / 1000, lease.ttlSeconds)
         return LeaseStatus(
             grantedTTLSeconds: lease.ttlSeconds,
-            remainingSeconds: isPrimary ? max(left, 0) : nil,
+            remainingSeconds: secondsLeft(lease, now: now),
             keys: withKeys ? lease.listedKeys : [])
     }
 
-    /// The leases that expire next unless they are renewed, and their remaining time. Nil unless this member is the
-    /// leader.
-    ///
-    /// The queue does not know of renewals, so this looks at ``maxNextVisits`` leases at most. If more of them have been
-    /// renewed, it can miss one.
-    func next(_ limit: Int, now: LeaseTime) -> [EndingLease]? {
-        guard isPrimary else { return nil }
-        let grace = configuration.leaseGraceMilliseconds
-        var found: [(expiry: LeaseTime, lease: Lease)] = []
-        // A heap shows only its minimum, so the visited entries are taken out and put back.
-        var visited: [LeaseDeadline] = []
-        defer { for entry in visited { expiries.insert(entry) } }
-        while visited.count < Self.maxNextVisits, let entry = expiries.popMin() {
-            visited.append(entry)
-            // No lease expires before its position in the queue, which includes the grace period.
-            if found.count == limit, let last = found.last, last.expiry.adding(milliseconds: grace) <= entry.time {
-                break
-            }
-            guard let lease = lease(entry.id), lease.queuedAt == entry.time else { continue }
-            let place = found.firstIndex { lease.expiry < $0.expiry } ?? found.count
-            found.insert((lease.expiry, lease), at: place)
-            if found.count > limit { found.removeLast() }
-        }
-        return found.map { expiry, lease in
-            EndingLease(
-                id: lease.id, grantedTTLSeconds: lease.ttlSeconds,
-                remainingSeconds: min(max(expiry.milliseconds(since: now) / 1000, 0), lease.ttlSeconds),
-                keyCount: lease.keys.count)
-        }
+    /// At most `limit` leases, in no order. It neither sorts nor copies keys, because the replica waits meanwhile.
+    func summaries(atMost limit: Int, now: LeaseTime) -> [LeaseSummary] {
+        leases.values.prefix(limit).map { LeaseSummary($0, remainingSeconds: secondsLeft($0, now: now)) }
     }
 
-    private static var maxNextVisits: Int { 256 }
+    /// Nil unless this member is the leader. After a change of leader a lease may last longer than it was granted for. The
+    /// reported time is capped at the TTL.
+    private func secondsLeft(_ lease: Lease, now: LeaseTime) -> Int64? {
+        isPrimary ? max(min(lease.expiry.milliseconds(since: now) / 1000, lease.ttlSeconds), 0) : nil
+    }
 
     /// Expired leases whose revocation must be proposed now. Leases whose earlier revocation was not applied come
     /// first, then the others by expiry. Returns at most `limit` leases and respects the limit of revocations in
@@ -148,14 +123,6 @@ package enum LeaseRenewal: Equatable, Sendable {
     case expired
     /// This member is not the leader, so it cannot renew leases.
     case notLeader
-}
-
-/// A lease that expires soon unless it is renewed.
-package struct EndingLease: Equatable, Sendable {
-    package var id: Int64
-    package var grantedTTLSeconds: Int64
-    package var remainingSeconds: Int64
-    package var keyCount: Int
 }
 
 /// The state of a lease.

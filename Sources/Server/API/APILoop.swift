@@ -8,7 +8,7 @@ final class APILoop {
     let context: LoopContext
     let path: RequestPath
     let metrics: MetricsPage
-    private let hub: WatchHub
+    let hub: WatchHub
     private let queues: ConcurrencyContext
     private let longReads: LongReads
     private let kv: KVService
@@ -20,6 +20,7 @@ final class APILoop {
     private let election: ElectionService
     private let plugins: PluginService
     private let inspection: InspectionService
+    private let holdings: HoldingsService
     private let diagnosis: DiagnosisService
     private let sinks: SinkService
     private let timers: TimerService?
@@ -48,6 +49,7 @@ final class APILoop {
         election = ElectionService(queues)
         plugins = PluginService(context, admin)
         inspection = InspectionService(context, rangeThread, reporter)
+        holdings = HoldingsService(context: context, reporter: reporter)
         diagnosis = DiagnosisService(path, reporter, passwords, sessions)
         sinks = SinkService(context: context, reporter: reporter)
         timers = context.loop.index == 0 ? gate.map { [path] in TimerService(path, $0) } : nil
@@ -153,6 +155,8 @@ final class APILoop {
         case .usage: path.unary(inspection.usage)
         case .auditSearch: path.administrative(inspection.audit)
         case .memberPlugins: path.administrative(inspection.plugins)
+        case .listHoldings: path.administrative(holdings.list)
+        case .endHolding: path.administrative(holdings.end)
         case .sinkStatus: path.administrative(sinks.status)
         case .sinkTest: path.administrative(sinks.test)
         case .sinkDeadLetters: path.administrative(sinks.deadLetters)
@@ -168,6 +172,8 @@ final class APILoop {
         }
     }
 }
+
+extension APILoop: LoopHoldings {}
 
 extension APILoop: LoopReporter {
     func takeObservations() -> LoopObservations {

@@ -74,7 +74,8 @@ package final class APIServer: Sendable {
             ? ConsoleFeed(node: node, options: options, policy: policy, collector: collector) : nil
         self.console = console
         monitor = Monitor(node: node, options: options, collector: collector)
-        let reporter = MemberReporter(member: node.options.name, policy, monitor)
+        let holdings = HoldingsReporter(node: node, collector: collector)
+        let reporter = MemberReporter(member: node.options.name, policy, monitor, holdings)
         let sessions = EmergencySessions()
         peerQueryHandler = { reporter.respond(to: $0, on: $1) }
         let rejections = ConnectionRefusals(logger)

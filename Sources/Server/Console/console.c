@@ -24,6 +24,9 @@ static const unsigned char bytes_js[] = {
 static const unsigned char chart_js[] = {
 #embed "pages/chart.js"
 };
+static const unsigned char clients_js[] = {
+#embed "pages/clients.js"
+};
 static const unsigned char cluster_js[] = {
 #embed "pages/cluster.js"
 };
@@ -137,6 +140,7 @@ static const struct moonraft_console_file files[] = {
     PAGE("base.css", "text/css", base_css),
     PAGE("bytes.js", "text/javascript", bytes_js),
     PAGE("chart.js", "text/javascript", chart_js),
+    PAGE("clients.js", "text/javascript", clients_js),
     PAGE("cluster.js", "text/javascript", cluster_js),
     PAGE("command.js", "text/javascript", command_js),
     PAGE("data.css", "text/css", data_css),

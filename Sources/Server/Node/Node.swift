@@ -407,9 +407,9 @@ package final class Node: Sendable {
         mailbox.offer(.leases(for: user, waiter))
     }
 
-    /// The leases that expire next unless they are renewed. Only the leader knows them.
-    package func nextLeases(_ limit: Int, _ waiter: any ResponseWaiter<[EndingLease]?>) -> Bool {
-        mailbox.offer(.nextLeases(limit, waiter))
+    /// At most `limit` leases, in no order.
+    package func leaseSummaries(_ limit: Int, _ waiter: any ResponseWaiter<[LeaseSummary]>) -> Bool {
+        mailbox.offer(.leaseSummaries(limit, waiter))
     }
 
     package func members(_ waiter: any ResponseWaiter<[Member]>, _ scheduler: (any TurnScheduler)? = nil) -> Bool {

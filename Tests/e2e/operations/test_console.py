@@ -118,22 +118,28 @@ def test_pages_of_other_sites_get_no_statistics(server):
 # -- Overview
 
 
-def test_the_overview_shows_members_load_and_leases(server, client, console):
-    lease = client.call("Lease.LeaseGrant", TTL=600).ID
-    client.put(b"console/leased", b"", lease=lease)
+def test_the_overview_shows_members_and_load(server, client, console):
     # Until it shows, because rates need two messages with puts between them.
     eventually(lambda: client.put(b"console/busy", b"x")
                and "Put" in console.run("document.getElementById('calls').innerText"), 20)
     console.wait_text("%s (this one)" % server.name, "#members")
     console.wait_text("Leader", "#members")
     console.wait_text("quota 67 MB", "#figures")
-    status = client.call("Maintenance.Status")
-    if status.leader != status.header.member_id:
-        console.wait_text("leader", "#leases")
-        return
-    console.wait_text("%x" % lease, "#leases")
-    client.call("Lease.LeaseRevoke", ID=lease)
-    console.wait_text("There are no leases.", "#leases")
+
+
+def test_an_administrator_sees_who_holds_a_lock_and_passes_it_on(client, console):
+    holder, waiter = client.grant(600).ID, client.grant(600).ID
+    for lease in (holder, waiter):
+        client.put(b"console/lock/%x" % lease, lease=lease)
+    show(console, "clients")
+    for text in ("console/lock", "%x" % holder, "127.0.0.1:", "1 waiter"):
+        console.wait_text(text, "#holdings")
+    console.click("#holdings button")
+    console.wait_text("moonctl end lease %x" % holder, "#confirm")
+    console.click("#confirm-yes")
+    console.wait_text("%x" % waiter, "#holdings")
+    assert client.time_to_live(holder).TTL == -1
+    client.revoke(waiter)
 
 
 def test_a_client_that_does_not_read_is_shown(server, client, console):
@@ -399,8 +405,9 @@ def test_users_see_what_they_may(tmp_path, binary, page):
         page.wait_text("authentication failed", "#login")
         page.complaints.clear()
         sign_in(page, "ann")
-        page.wait_text("Only administrators see this.", "#leases")
         page.wait_text("m1 (this one)", "#members")
+        show(page, "clients")
+        page.wait_text("Only administrators see this.", "#holdings")
         page.click("#sign")
 
         sign_in(page, "root")

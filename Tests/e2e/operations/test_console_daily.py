@@ -477,7 +477,7 @@ def views(console, root):
     for number in (1, 2):
         root.put(key, json.dumps({"text": "value " * 50, "number": number}).encode())
     for view, content in (("overview", "Leader"), ("usage", "A compaction"), ("activity", "audit-log"), ("plugins", "by root"),
-                          ("audit", "newest first"), ("users", "/shop/"), ("operations", "moonctl defrag")):
+                          ("audit", "newest first"), ("users", "/shop/"), ("clients", "no locks"), ("operations", "moonctl defrag")):
         show(console, view)
         console.wait_text(content, "#" + view)
         console.wait("!/Loading…|Measuring…/.test(document.getElementById('%s').innerText)" % view)

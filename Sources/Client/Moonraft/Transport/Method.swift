@@ -93,6 +93,8 @@ package struct Method: Sendable {
     package static let settingsApply = Method("Settings/Apply", .write, in: "moonraftpb")
     package static let pluginRunJob = Method("Plugins/RunJob", .write, in: "moonraftpb")
     package static let scan = Method("Inspection/Scan", .read, in: "moonraftpb")
+    package static let listHoldings = Method("Holdings/List", .read, in: "moonraftpb", needsLeader: false)
+    package static let endHolding = Method("Holdings/End", .write, in: "moonraftpb", needsLeader: false)
     package static let sinkStatus = Method("Sinks/Status", .read, in: "moonraftpb", needsLeader: false)
     package static let sinkTest = Method("Sinks/Test", .write, in: "moonraftpb", needsLeader: false)
     package static let sinkDeadLetters = Method("Sinks/DeadLetters", .read, in: "moonraftpb", needsLeader: false)

@@ -26,9 +26,8 @@ package enum ReplicaInput: Sendable {
     /// The ids of all leases. The user is nil while authentication is off.
     /// The response is nil if the user lacks permission to list them.
     case leases(for: Principal?, any ResponseWaiter<[Int64]?>)
-    /// The leases that expire next, as this member knows them.
-    /// The response is nil unless this member is the leader.
-    case nextLeases(Int, any ResponseWaiter<[EndingLease]?>)
+    /// At most this many leases, as this member knows them.
+    case leaseSummaries(Int, any ResponseWaiter<[LeaseSummary]>)
     case members(any ResponseWaiter<[Member]>)
     case alarms(any ResponseWaiter<[Alarm]>)
     /// The changes take effect together, through a joint configuration, or not at all.

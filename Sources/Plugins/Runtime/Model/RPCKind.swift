@@ -24,6 +24,7 @@ package enum RPCKind: UInt8, CaseIterable, Sendable {
     case pluginUpload, pluginPush, pluginActivate, pluginRollback, pluginDeactivate, pluginList, pluginDownload
     case pluginRun, pluginScan
     case configShow, configApply
+    case holdingList, holdingEnd
     case sinkList, sinkTest, sinkReplay
     /// Not calls: the node creates these records itself.
     case pluginReload, pluginSwitch, summary
@@ -89,6 +90,8 @@ package enum RPCKind: UInt8, CaseIterable, Sendable {
         case .pluginScan: "plugin_scan"
         case .configShow: "config_show"
         case .configApply: "config_apply"
+        case .holdingList: "holding_list"
+        case .holdingEnd: "holding_end"
         case .sinkList: "sink_list"
         case .sinkTest: "sink_test"
         case .sinkReplay: "sink_replay"
@@ -112,7 +115,8 @@ package enum RPCKind: UInt8, CaseIterable, Sendable {
         case .put, .deleteRange, .compact, .leaseGrant, .leaseRevoke, .alarm, .moveLeader, .memberAdd,
             .memberRemove, .memberUpdate, .memberPromote, .defragment, .authEnable, .authDisable, .userAdd, .userDelete,
             .userChangePassword, .userGrantRole, .userRevokeRole, .roleAdd, .roleDelete, .roleGrantPermission,
-            .roleRevokePermission, .importData, .configApply, .call, .timer, .job, .leaseExpire, .sinkTest, .sinkReplay:
+            .roleRevokePermission, .importData, .configApply, .call, .timer, .job, .leaseExpire,
+            .holdingEnd, .sinkTest, .sinkReplay:
             true
         default: RPCSet.policyChanges.contains(self)
         }
@@ -137,7 +141,8 @@ package struct RPCSet: OptionSet, Sendable, Hashable {
     package static let authorizable = all.subtracting(policyChanges).subtracting(
         RPCSet([
             .authenticate, .timer, .job, .leaseExpire, .pluginScan, .importData, .dryRun, .auditSearch, .pluginList,
-            .pluginDownload, .configShow, .configApply, .sinkList, .sinkTest, .sinkReplay, .summary,
+            .pluginDownload, .configShow, .configApply, .holdingList, .holdingEnd,
+            .sinkList, .sinkTest, .sinkReplay, .summary,
         ]))
     /// The calls that admission hooks can be bound to.
     static let admissible = RPCSet([

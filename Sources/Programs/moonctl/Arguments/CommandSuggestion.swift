@@ -5,8 +5,8 @@ import MoonraftText
 enum CommandSuggestion {
     /// Names from other tools, from older versions of etcdctl, and those that people try first.
     private static let synonyms = [
-        "ls": "get --prefix --keys-only", "list": "get --prefix --keys-only", "set": "put", "mk": "put",
-        "update": "put",
+        "ls": "get --prefix --keys-only", "set": "put", "mk": "put", "update": "put",
+        "elections": "list elections", "watchers": "list watchers", "connections": "list connections",
         "rm": "del", "rmdir": "del --prefix", "delete": "del", "exec-watch": "watch", "compact": "compaction",
         "defragment": "defrag", "status": "endpoint status", "health": "endpoint health",
         "cluster-health": "endpoint health",

@@ -1,25 +1,18 @@
-// Activity on this member: plugin decisions, audit records and expiring leases.
+// Activity on this member: plugin decisions and audit records.
 
 import FoundationEssentials
 import MoonraftAdminWire
 import MoonraftAuditSearch
-import MoonraftNode
 import MoonraftPluginHost
-import MoonraftReplica
-import MoonraftStateMachine
 import MoonraftWire
-import Synchronization
 
 /// Builds the messages of `Console.Activity`. Confined to the thread of the feed.
 final class ConsoleActivity {
-    private static let shownLeases = 10
     /// Decisions and lines that a new viewer gets.
     private static let keptDecisions = 100
     private static let keptRecords = 100
 
-    private let node: Node
     private let policy: PolicyEngine?
-    private let leases = LeaseStatusCollector()
     private var tail: AuditFollower?
     private var isWatched = false
     private var state = Moonraftpb_ConsoleActivityResponse()
@@ -29,8 +22,7 @@ final class ConsoleActivity {
     /// What has happened since the last message; nil if nothing has.
     private(set) var changes: [UInt8]?
 
-    init(node: Node, policy: PolicyEngine?) {
-        self.node = node
+    init(policy: PolicyEngine?) {
         self.policy = policy
     }
 
@@ -57,16 +49,6 @@ final class ConsoleActivity {
     func update() {
         guard isWatched else { return }
 
-        state.leases = leases.latest.map { lease in
-            var row = Moonraftpb_ConsoleLease()
-            row.id = lease.id
-            row.ttl = lease.remainingSeconds
-            row.grantedTtl = lease.grantedTTLSeconds
-            row.keys = UInt64(clamping: lease.keyCount)
-            return row
-        }
-        // The response arrives on another thread, and is shown with the next message.
-        _ = node.nextLeases(Self.shownLeases, leases)
         state.plugins = policy?.listJSON ?? "[]"
         let made = policy?.decisions.take() ?? RecentDecisions.Batch()
         let written = tail?.read() ?? AuditTail.Lines()
@@ -92,18 +74,5 @@ final class ConsoleActivity {
         message.decisions = decisions
         message.records = records
         return message.encoded
-    }
-}
-
-/// Keeps the leader's latest response about leases. Empty on other members.
-private final class LeaseStatusCollector: ResponseWaiter {
-    let loopIndex = 0
-    private let leases = Mutex<[EndingLease]>([])
-
-    var latest: [EndingLease] { leases.withLock { $0 } }
-
-    func replicaResponded(_ response: Result<[EndingLease]?, NodeError>) {
-        guard case .success(let found) = response else { return }
-        leases.withLock { $0 = found ?? [] }
     }
 }

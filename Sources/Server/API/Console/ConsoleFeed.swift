@@ -82,7 +82,7 @@ final class ConsoleFeed: Sendable {
 
     private func run() {
         var statistics = ConsoleStatistics(node: node, options: options, peers: collector.peers)
-        let activity = ConsoleActivity(node: node, policy: policy)
+        let activity = ConsoleActivity(policy: policy)
         var nextSample: Instant = .distantPast
         var woken: [Void] = []
         while true {

@@ -114,6 +114,8 @@ struct GatewayRoute {
         "inspection/diagnose": Self(.diagnose, Moonraftpb_DiagnoseRequest.self, Moonraftpb_DiagnoseResponse.self),
         "inspection/emergency-diagnose": Self(
             .emergencyDiagnose, Moonraftpb_EmergencyDiagnoseRequest.self, Moonraftpb_DiagnoseResponse.self),
+        "holdings/list": Self(.listHoldings, Moonraftpb_HoldingsRequest.self, Moonraftpb_HoldingsResponse.self),
+        "holdings/end": Self(.endHolding, Moonraftpb_EndHoldingRequest.self, Moonraftpb_HoldingsResponse.self),
         "plugins/run": Self(.pluginRunJob, Moonraftpb_PluginRunJobRequest.self, Moonraftpb_PluginRunJobResponse.self),
         "plugins/list": Self(.pluginList, Moonraftpb_PluginListRequest.self, Moonraftpb_PluginListResponse.self),
         "plugins/piece": Self(

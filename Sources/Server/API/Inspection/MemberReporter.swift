@@ -15,7 +15,7 @@ import Synchronization
 
 /// Responds to queries about this member, whether they come from a client or from another member. Any thread.
 final class MemberReporter: Sendable {
-    /// Each search and each query about sinks has a thread. Those on a disk that hangs keep their places.
+    /// Each search and each query about sinks or holdings has a thread. Those on a disk that hangs keep their places.
     static let maxSearches = 8
     /// A search reports what it has found by then. It is given up after `timeout`, which is below that of peer queries.
     private static let searchTimeout: Duration = .milliseconds(2500)
@@ -25,9 +25,11 @@ final class MemberReporter: Sendable {
     private let member: String
     private let policy: PolicyEngine?
     private let monitor: Monitor
+    private let holdings: HoldingsReporter
     private let searches = Atomic(0)
 
-    init(member: String, _ policy: PolicyEngine?, _ monitor: Monitor) {
+    init(member: String, _ policy: PolicyEngine?, _ monitor: Monitor, _ holdings: HoldingsReporter) {
+        self.holdings = holdings
         self.member = member
         self.policy = policy
         self.monitor = monitor
@@ -44,6 +46,13 @@ final class MemberReporter: Sendable {
                     .with { $0.failures = policy?.failures.latest(of: AuditQuery.id(in: request.requestID)) ?? [] })
             case .plugins: loop.makeSucceededFuture(.with { $0.plugins = policy?.listJSON ?? "[]" })
             case .diagnose(let request): monitor.report(request, on: loop)
+            case .holdings(let request):
+                runOnThread(for: loop, ifLate: "it cannot make its list in time") { [holdings] in holdings.list(request)
+                }
+            case .endHolding(let request):
+                runOnThread(for: loop, ifLate: "its event loops do not respond") { [holdings] in
+                    holdings.end(request.id)
+                }
             case .sinkStatus(let request): steer(request, on: loop) { $0.status() }
             case .sinkTest(let request): steer(request, on: loop) { $0.test() }
             case .sinkDeadLetters(let request): steer(request, on: loop) { $0.deadLetters() }

@@ -26,6 +26,7 @@ final class LoopContext {
     let proposals: ProposalWindow
     let quota: StorageQuota
     let progress: LogProgress
+    var leaseUses = LeaseUses()
 
     init(
         node: Node, loop: ServerLoop, options: APIOptions, reader: LMDBRecordReader, observer: RequestObserver,

@@ -29,6 +29,7 @@ enum Method: Int, CaseIterable {
     case loginProviders, loginExchange, whoAmI
     case call
     case dryRun, history, usage, auditSearch, memberPlugins, scan, diagnose, emergencyDiagnose
+    case listHoldings, endHolding
     case sinkStatus, sinkTest, sinkDeadLetters, sinkReplay
 
     var id: MethodID { MethodID(rawValue: rawValue) }
@@ -58,6 +59,7 @@ enum Method: Int, CaseIterable {
         case .dryRun, .history, .usage, .auditSearch, .memberPlugins, .scan, .diagnose, .emergencyDiagnose:
             "moonraftpb.Inspection"
         case .sinkStatus, .sinkTest, .sinkDeadLetters, .sinkReplay: "moonraftpb.Sinks"
+        case .listHoldings, .endHolding: "moonraftpb.Holdings"
         case .call: "moonraftpb.Procedures"
         default: "etcdserverpb.Auth"
         }
@@ -140,6 +142,8 @@ enum Method: Int, CaseIterable {
         case .memberPlugins: "Plugins"
         case .diagnose: "Diagnose"
         case .emergencyDiagnose: "EmergencyDiagnose"
+        case .listHoldings: "List"
+        case .endHolding: "End"
         case .sinkStatus: "Status"
         case .sinkTest: "Test"
         case .sinkDeadLetters: "DeadLetters"
@@ -162,7 +166,8 @@ enum Method: Int, CaseIterable {
 
     /// Whether a call asks all members. Such calls are not reported as slow either.
     var asksAllMembers: Bool {
-        concernsSinks || [.auditSearch, .history, .diagnose, .emergencyDiagnose].contains(self)
+        concernsSinks
+            || [.auditSearch, .history, .diagnose, .emergencyDiagnose, .listHoldings, .endHolding].contains(self)
     }
 
     private var concernsSinks: Bool { service == Method.sinkStatus.service }
@@ -170,7 +175,7 @@ enum Method: Int, CaseIterable {
     /// Whether only administrators may call the method.
     var isAdministrative: Bool {
         service == Method.pluginList.service || concernsSinks
-            || [.auditSearch, .memberPlugins, .scan, .diagnose].contains(self)
+            || [.auditSearch, .memberPlugins, .scan, .diagnose, .listHoldings, .endHolding].contains(self)
     }
 
     /// Whether the call hashes a password, which takes long by design. Such calls are not reported as slow either.

@@ -50,7 +50,7 @@ extension Method {
         case .healthCheck, .healthWatch, .downgrade, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign,
             .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece, .pluginStatus, .pluginReload,
             .importData, .dryRun, .history, .usage, .auditSearch, .memberPlugins, .pluginRunJob, .scan, .diagnose,
-            .emergencyDiagnose, .sinkStatus, .sinkTest, .sinkDeadLetters, .sinkReplay,
+            .emergencyDiagnose, .listHoldings, .endHolding, .sinkStatus, .sinkTest, .sinkDeadLetters, .sinkReplay,
             .loginProviders, .loginExchange, .whoAmI:
             nil
         }
@@ -76,6 +76,8 @@ extension Method {
         case .sinkStatus, .sinkDeadLetters: .sinkList
         case .sinkTest: .sinkTest
         case .sinkReplay: .sinkReplay
+        case .listHoldings: .holdingList
+        case .endHolding: .holdingEnd
         case .scan: .pluginScan
         case .pluginGetPiece: .pluginDownload
         case .importData: .importData

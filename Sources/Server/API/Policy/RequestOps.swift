@@ -29,7 +29,7 @@ enum RequestOps {
         case .memberAdd: request.name = try texts(message, field: 1).joined(separator: ",")
         case .authenticate, .userAdd, .userGet, .userDelete, .userChangePassword, .roleAdd, .roleGet,
             .roleDelete, .pluginPutPiece, .pluginGetPiece, .pluginRunJob, .sinkStatus, .sinkTest, .sinkDeadLetters,
-            .sinkReplay:
+            .sinkReplay, .endHolding:
             request.name = try lastText(message, field: 1)
         case .userGrantRole, .userRevokeRole:
             request.name = try lastText(message, field: 1) + " " + lastText(message, field: 2)

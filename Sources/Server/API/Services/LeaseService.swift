@@ -20,6 +20,8 @@ final class LeaseService {
         let ttl = max(seconds, context.options.minimumLeaseTTLSeconds)
         request.admit(.leaseGrant, message) { request, _ in
             request.trail?.name(lease: id)
+            // An id that the client has chosen may be that of somebody else's lease.
+            if wanted == 0 { request.context.leaseUses.note(id, by: request.call) }
             request.propose(Command.leaseGrant(id: id, ttlSeconds: ttl, caller: request.caller))
         }
     }

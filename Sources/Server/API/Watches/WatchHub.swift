@@ -53,6 +53,7 @@ final class WatchHub {
     private(set) var streamCount = 0
     /// Watchers in any state.
     var watcherCount: Int { all.watcherCount }
+    var watchers: some Sequence<Watcher> { all.watchers }
     private(set) var eventsSent: UInt64 = 0
     private var matches = BatchMatches()
 

@@ -44,6 +44,8 @@ final class WatchStream: CallHandler, WatcherStream {
         hub.streamOpened()
     }
 
+    private(set) lazy var id = ConnectionSummary.makeID()
+    private(set) lazy var host = call.peer.host
     var peer: String { "\(call.peer)" }
     /// It is fixed with the first watcher, when the user is known.
     private(set) lazy var client = call.flow.client
@@ -290,7 +292,7 @@ final class WatchStream: CallHandler, WatcherStream {
         cancel(watcher, status)
     }
 
-    private func cancel(_ watcher: Watcher, _ reason: RPCStatus) {
+    func cancel(_ watcher: Watcher, _ reason: RPCStatus) {
         guard watchers.removeValue(forKey: watcher.id) != nil else { return }
         hub.remove(watcher)
         forgetEndedWatchers()

@@ -67,6 +67,10 @@ struct PinnedEvents {
 
 /// Sends events to the client of a watcher. Confined to the event loop.
 protocol WatcherStream: AnyObject {
+    /// Names the stream in an operator's lists.
+    var id: UInt64 { get }
+    /// The client's address without its port.
+    var host: String { get }
     /// The client's address.
     var peer: String { get }
     /// The user or the address that pays for the stream.
@@ -81,6 +85,8 @@ protocol WatcherStream: AnyObject {
     func stalled(_ watcher: Watcher)
     /// Sends the events of a large revision when the client takes them, and then calls ``WatchHub/streamed(_:eventCount:)``.
     func send(_ events: PinnedEvents)
+    /// Ends one watcher, and tells its client why.
+    func cancel(_ watcher: Watcher, _ reason: RPCStatus)
     /// Ends the stream with all of its watchers.
     func fail(_ status: RPCStatus)
     /// Called when a watcher still needs events from before `revision`, which have been compacted.

@@ -6,9 +6,10 @@ import { cluster } from "./cluster.js";
 import { diagnosis } from "./diagnosis.js";
 import { byID, element, fill, setText } from "./dom.js";
 import { seconds } from "./format.js";
-import { refuseDetails, showDetails, showMembers, showOverview } from "./overview.js";
+import { showMembers, showOverview } from "./overview.js";
 import { refuseActivity, showActivity } from "./activity.js";
 import { forgetAudit, openAudit } from "./audit.js";
+import { forgetClients, openClients } from "./clients.js";
 import { closeKey } from "./key.js";
 import { forgetKeys, openKeys } from "./keys.js";
 import { showLoad } from "./load.js";
@@ -21,7 +22,7 @@ import { forgetUsers, openUsers } from "./users.js";
 import { viewer } from "./viewer.js";
 
 /** What opens each view. The streams keep the others up to date. */
-const openers = { overview: showOverview, load: showLoad, keys: openKeys, usage: openUsage, activity() {}, plugins: openPlugins, audit: openAudit, users: openUsers, operations: openOperations };
+const openers = { overview: showOverview, load: showLoad, clients: openClients, keys: openKeys, usage: openUsage, activity() {}, plugins: openPlugins, audit: openAudit, users: openUsers, operations: openOperations };
 const views = Object.keys(openers);
 /** These show the diagnosis, so they also work without a quorum. */
 const diagnosisViews = ["overview", "load"];
@@ -49,20 +50,12 @@ const figures = new Stream("console/figures", () => ({}), {
 });
 
 const activity = new Stream("console/activity", () => ({}), {
-  message(now) {
-    showDetails(now);
-    showActivity(now);
-  },
+  message: showActivity,
   state(state, error) {
     if (state !== "refused") return;
-    hideActivity(error.isForbidden && session.user ? viewer.notice : error.message);
+    refuseActivity(error.isForbidden && session.user ? viewer.notice : error.message);
   },
 });
-
-function hideActivity(text) {
-  refuseDetails(text);
-  refuseActivity(text);
-}
 
 diagnosis.onChange = () => {
   showOverview();
@@ -175,19 +168,19 @@ async function loadViewer() {
   viewer.isUnknown = false;
   await viewer.load().catch((error) => (viewer.isUnknown = error.isTransient));
   if (viewer.isAdministrator) activity.start();
-  else hideActivity(viewer.notice);
+  else refuseActivity(viewer.notice);
 }
 
 function forget() {
-  for (const each of [forgetKeys, forgetUsage, forgetPlugins, forgetAudit, forgetUsers]) each();
-  hideActivity("Loading…");
+  for (const each of [forgetClients, forgetKeys, forgetUsage, forgetPlugins, forgetAudit, forgetUsers]) each();
+  refuseActivity("Loading…");
 }
 
 async function enter() {
   if (session.user !== lastUser) forget();
   lastUser = session.user;
   byID("login").hidden = true;
-  if (session.emergency) hideActivity("Not shown without a quorum.");
+  if (session.emergency) refuseActivity("Not shown without a quorum.");
   else await loadViewer();
   // The session may have ended.
   if (!byID("login").hidden) return;

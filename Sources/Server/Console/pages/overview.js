@@ -213,22 +213,3 @@ function addresses(member) {
     return index ? [", ", shown] : [shown];
   });
 }
-
-// MARK: From the stream of activity
-
-export function showDetails(now) {
-  fill(
-    byID("leases").tBodies[0],
-    (now.leases ?? []).map((lease) => [
-      element("code", {}, hex(lease.ID)),
-      seconds(lease.TTL),
-      seconds(lease.granted_TTL),
-      count(lease.keys),
-    ]),
-    cluster.leads || !cluster.leader ? "There are no leases." : `Only the leader knows. Open the console of ${cluster.name(cluster.leader)}.`,
-  );
-}
-
-export function refuseDetails(text) {
-  fill(byID("leases").tBodies[0], [], text);
-}

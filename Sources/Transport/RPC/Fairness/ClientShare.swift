@@ -7,11 +7,14 @@ import Synchronization
 
 /// Whether one connection is unauthenticated, and how much memory it holds in that state.
 package final class ClientShare: @unchecked Sendable {
-    // Unchecked: the event loop is the owner of `isTrusted` and `unchargedTime`. A call can end on any thread, so the
+    // Unchecked: the event loop is the owner of all variables. A call can end on any thread, so the
     // rest is locked.
     let loop: ServerLoop
     let memory: MemoryAccount
     let address: Client
+    let acceptedAt = NIODeadline.now()
+    /// It is made when an operator first lists the connection.
+    private lazy var connectionID = ConnectionSummary.makeID()
     /// Time that requests used after a wait. It is charged to the connection's next quantum.
     var unchargedTime = TimeAmount.zero
     private var isTrusted = false
@@ -55,6 +58,12 @@ package final class ClientShare: @unchecked Sendable {
         loop.assertOwner()
         isTrusted = true
         release(.max)
+    }
+
+    func summary(of peer: PeerAddress, lastReadAt: NIODeadline, openCalls: Int) -> ConnectionSummary {
+        ConnectionSummary(
+            id: connectionID, peer: peer, user: client.user, acceptedAt: acceptedAt, lastReadAt: lastReadAt,
+            openCalls: openCalls)
     }
 
     func closed() { hasClosed.store(true, ordering: .relaxed) }

@@ -351,6 +351,11 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
         input.whenSent { [self] in context?.close(promise: nil) }
     }
 
+    var summary: ConnectionSummary {
+        let isServing = responder != nil || input.webSocket != nil
+        return share.summary(of: peer, lastReadAt: lastReadAt, openCalls: isServing ? 1 : 0)
+    }
+
     func closeNow() { context?.close(promise: nil) }
 
     private func closed() {

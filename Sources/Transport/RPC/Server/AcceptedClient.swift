@@ -11,7 +11,7 @@ package final class AcceptedClient: @unchecked Sendable {
     private(set) var isRejected = false
     /// Whether there is a transport below HTTP.
     let isSecure: Bool
-    let acceptedAt = NIODeadline.now()
+    var acceptedAt: NIODeadline { share.acceptedAt }
     let share: ClientShare
     private let loop: ServerLoop
 

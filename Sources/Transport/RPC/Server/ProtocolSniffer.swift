@@ -140,5 +140,9 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Swe
 
     func beginDrain() { context?.close(promise: nil) }
 
+    var summary: ConnectionSummary {
+        client.share.summary(of: client.peer, lastReadAt: client.acceptedAt, openCalls: 0)
+    }
+
     func closeNow() { context?.close(promise: nil) }
 }

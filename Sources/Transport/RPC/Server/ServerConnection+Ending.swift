@@ -90,9 +90,9 @@ extension ServerConnection {
         wantFlush()
     }
 
-    func closeNow() {
-        context?.close(promise: nil)
-    }
+    func closeNow() { context?.close(promise: nil) }
+
+    var summary: ConnectionSummary { share.summary(of: peer, lastReadAt: lastReadAt, openCalls: streams.count) }
 
     /// Ends the server's side, then discards input for a while. If a socket is closed while it has unread input, the
     /// kernel sends a reset, and the peer may not see the GOAWAY.

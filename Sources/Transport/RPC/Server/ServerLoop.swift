@@ -203,6 +203,15 @@ package final class ServerLoop: @unchecked Sendable {
         }
     }
 
+    package var openConnections: [ConnectionSummary] { connections.values.map(\.summary) }
+
+    /// Closes a connection without waiting for its calls. Returns nil if this loop does not have it.
+    package func closeConnection(_ id: UInt64) -> ConnectionSummary? {
+        guard let connection = connections.values.first(where: { $0.summary.id == id }) else { return nil }
+        defer { connection.closeNow() }
+        return connection.summary
+    }
+
     /// Time limits measure how long peers have been silent. After a pause of this process, input of that time is still
     /// unread, so the first sweep after a pause does nothing.
     private func sweepConnections() {
@@ -269,6 +278,7 @@ protocol FlushedConnection: AnyObject {
 
 /// A connection whose time limits are checked by its loop at intervals.
 protocol SweptConnection: AnyObject {
+    var summary: ConnectionSummary { get }
     func sweep(now: NIODeadline)
     func beginDrain()
     func closeNow()

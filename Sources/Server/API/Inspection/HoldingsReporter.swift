@@ -1,0 +1,165 @@
+import FoundationEssentials
+import MoonraftAdminWire
+import MoonraftBase
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftNode
+import MoonraftRPC
+import MoonraftStateMachine
+import MoonraftThreads
+import NIOCore
+
+/// Where an event loop keeps what its clients hold.
+protocol LoopHoldings: AnyObject {
+    var context: LoopContext { get }
+    var hub: WatchHub { get }
+}
+
+/// Lists and ends what clients hold on this member. Its methods block, so they need a thread of their own.
+struct HoldingsReporter: Sendable {
+    /// The replica serves nobody while it summarizes leases.
+    private static let maxLeases = 1_000_000
+    private static let replicaTimeout = Duration.seconds(2)
+    private static let ended = RPCStatus(.aborted, "moonraft: an administrator has ended this watcher")
+
+    let node: Node
+    let collector: MetricsCollector
+
+    func list(_ request: Moonraftpb_HoldingsRequest) -> Moonraftpb_MemberReport {
+        if request.isReplicated { return listLeased(request) }
+        let parts = onEachLoop {
+            request.kind == .watchers ? watchers(request, $0.hub) : connections(request, $0.context.loop)
+        }
+        return .with { $0.holdings = .init(joining: parts, limit: request.rowLimit) }
+    }
+
+    /// - Parameter id: `CONNECTION` or `STREAM.WATCHER`.
+    /// - Returns: a report with what has ended; it is empty if this member does not have it.
+    func end(_ id: String) -> Moonraftpb_MemberReport {
+        guard let number = UInt64(id.prefix { $0 != "." }, radix: 16) else { return .init() }
+        let ended = onEachLoop { loop -> Moonraftpb_Holding? in
+            guard id.contains(".") else { return loop.context.loop.closeConnection(number).map(describe) }
+            guard let watcher = loop.hub.watchers.first(where: { $0.stream.id == number && Self.id(of: $0) == id })
+            else {
+                return nil
+            }
+            defer { loop.context.loop.batch { watcher.stream.cancel(watcher, Self.ended) } }
+            return describe(watcher, loop.hub)
+        }
+        return .with { $0.holdings.holdings = ended }
+    }
+
+    private func onEachLoop<Value: Sendable>(_ body: @escaping @Sendable (any LoopHoldings) -> Value?) -> [Value] {
+        collector.sampleLoops { ($0.userState as? any LoopHoldings).flatMap(body) }.compactMap(\.more)
+    }
+
+    private static func seconds(since time: NIODeadline) -> Int64 { (.now() - time).nanoseconds / 1_000_000_000 }
+
+    // MARK: Connections and watchers
+
+    private func connections(_ request: Moonraftpb_HoldingsRequest, _ loop: ServerLoop) -> Moonraftpb_HoldingList {
+        let selected = loop.openConnections.filter { request.selects(user: $0.user, host: $0.peer.host) }
+        return Moonraftpb_HoldingList(
+            selected.sorted { $0.acceptedAt < $1.acceptedAt }, limit: request.rowLimit,
+            client: { $0.user ?? $0.peer.host }, describe: describe)
+    }
+
+    private func describe(_ connection: ConnectionSummary) -> Moonraftpb_Holding {
+        var row = Moonraftpb_Holding()
+        row.id = String(connection.id, radix: 16)
+        row.user = connection.user ?? ""
+        row.address = "\(connection.peer)"
+        row.member = node.options.name
+        row.ageSeconds = Self.seconds(since: connection.acceptedAt)
+        row.idleSeconds = Self.seconds(since: connection.lastReadAt)
+        row.calls = UInt64(connection.openCalls)
+        return row
+    }
+
+    private func watchers(_ request: Moonraftpb_HoldingsRequest, _ hub: WatchHub) -> Moonraftpb_HoldingList {
+        var selected = hub.watchers.filter { watcher in
+            request.selects(user: watcher.stream.client.user, host: watcher.stream.host)
+                && (request.prefix.isEmpty || hub.group(of: watcher)?.key.starts(with: request.prefix) == true)
+        }
+        // A sort of all watchers would hold up the loop.
+        _ = selected.partition { $0.state == .synced }
+        return Moonraftpb_HoldingList(
+            selected, limit: request.rowLimit, client: { $0.stream.client.user ?? $0.stream.host },
+            describe: { describe($0, hub) })
+    }
+
+    private static func id(of watcher: Watcher) -> String { "\(String(watcher.stream.id, radix: 16)).\(watcher.id)" }
+
+    private func describe(_ watcher: Watcher, _ hub: WatchHub) -> Moonraftpb_Holding {
+        var row = Moonraftpb_Holding()
+        row.id = Self.id(of: watcher)
+        row.user = watcher.stream.client.user ?? ""
+        row.address = watcher.stream.peer
+        row.member = node.options.name
+        if let range = hub.group(of: watcher) {
+            row.key = Data(range.key.prefix(RequestObserver.maxKeyBytes))
+            row.rangeEnd = Data(range.rangeEnd.prefix(RequestObserver.maxKeyBytes))
+        }
+        if watcher.state != .synced { row.behind = UInt64(clamping: hub.deliveredRevision - watcher.nextRevision + 1) }
+        return row
+    }
+
+    // MARK: Leases, locks and elections
+
+    /// The selection and the order follow from replicated state alone, so that all members describe the same rows.
+    private func listLeased(_ request: Moonraftpb_HoldingsRequest) -> Moonraftpb_MemberReport {
+        guard let leases = node.waitForLeases(atMost: Self.maxLeases, timeout: Self.replicaTimeout) else {
+            return .with { $0.problem = "its replica does not respond" }
+        }
+        let uses = onEachLoop { $0.context.leaseUses }
+        var report = Moonraftpb_MemberReport()
+        report.holdings = request.kind == .leases ? list(leases, request, uses) : listQueues(leases, request, uses)
+        report.holdings.fromLeader = node.status.leader.load(ordering: .relaxed) == node.memberID.rawValue
+        if leases.count == Self.maxLeases { report.problem = "it has examined only \(Self.maxLeases) leases" }
+        return report
+    }
+
+    private func list(_ leases: [LeaseSummary], _ request: Moonraftpb_HoldingsRequest, _ uses: [LeaseUses])
+        -> Moonraftpb_HoldingList
+    {
+        let selected = leases.filter { lease in
+            request.selects(user: lease.owner, host: "")
+                && (request.prefix.isEmpty || lease.keys.contains { $0.starts(with: request.prefix) })
+        }
+        let sorted = selected.sorted { ($0.keyCount, $1.id) > ($1.keyCount, $0.id) }
+        return Moonraftpb_HoldingList(sorted, limit: request.rowLimit, client: \.owner) { lease in
+            var row = describe(lease, uses)
+            let first = lease.keys.min { $0.lexicographicallyPrecedes($1) } ?? []
+            row.key = Data(first.prefix(RequestObserver.maxKeyBytes))
+            return row
+        }
+    }
+
+    private func listQueues(_ leases: [LeaseSummary], _ request: Moonraftpb_HoldingsRequest, _ uses: [LeaseUses])
+        -> Moonraftpb_HoldingList
+    {
+        var queues = LockQueue.all(in: leases, node.store).filter { queue in
+            queue.holder.isElection == (request.kind == .elections) && queue.name.starts(with: request.prefix)
+                && request.selects(user: queue.holder.lease.owner, host: "")
+        }
+        queues.sort(by: LockQueue.precedes)
+        // A caller who asks for one name gets it within any limit.
+        if let named = queues.firstIndex(where: { $0.name.count == request.prefix.count }) {
+            queues.insert(queues.remove(at: named), at: 0)
+        }
+        let times = node.status.replicated.times.withLock { $0 }
+        return Moonraftpb_HoldingList(queues, limit: request.rowLimit, client: \.holder.lease.owner) { queue in
+            queue.holding(times, now: secondsSince1970()) { describe($0, uses) }
+        }
+    }
+
+    private func describe(_ lease: LeaseSummary, _ uses: [LeaseUses]) -> Moonraftpb_Holding {
+        var row = Moonraftpb_Holding(lease)
+        guard let use = uses.compactMap({ $0[lease.id] }).max(by: { $0.time < $1.time }) else { return row }
+        if row.user.isEmpty { row.user = use.user ?? "" }
+        row.address = "\(use.peer)"
+        row.member = node.options.name
+        row.idleSeconds = Self.seconds(since: use.time)
+        return row
+    }
+}
