@@ -149,7 +149,8 @@ import Testing
         // A host name cannot be listened on. The error gives the position of the URLs that the name came from.
         #expect(
             failure(good, ["--member", "a"])
-                == "m.toml:4:15: clients.listen: expected IP in URL for binding (http://a:2)")
+                == "m.toml:4:15: a member cannot listen on the host name in http://a:2; "
+                + "add listen-client-urls = [\"http://0.0.0.0:2\"] to its table")
     }
 
     @Test func allMembersCanBeReadAtOnce() throws {

@@ -35,9 +35,16 @@ import Testing
         #expect(size("64 KiB") == 65536)
         #expect(size("2GB") == 2_000_000_000)
         #expect(size("0") == 0)
-        for wrong in ["", "MiB", "-1", "1.5", "0.3B", "1.3KiB", "5mb", "9999999999GiB", "1e6", "64M", " 1"] {
+        for wrong in ["", "MiB", "-1", "1.5", "0.3B", "1.3KiB", "5mb", "9999999999GiB", "1e6", "64m", " 1"] {
             #expect(size(wrong) == nil, "\(wrong)")
         }
+    }
+
+    @Test func daysAndTheUnitsOfKubernetesAreReadButNotPrinted() {
+        #expect(duration("7d").map { SettingText.text($0) } == "168h")
+        #expect(duration("1w1d12h") == .seconds(204 * 3600))
+        #expect(size("8Gi").map { SettingText.text(size: $0) } == "8GiB")
+        #expect(size("8G") == 8_000_000_000)
     }
 
     @Test func zerosAfterThePointCount() {

@@ -80,6 +80,7 @@ extension Setting {
 struct ClusterMember {
     let name: String
     let peerURLs: [EndpointURL]
+    let clientURLs: [EndpointURL]
     /// Where the table starts.
     let location: TOMLLocation
     /// The values, each with its setting and its key in the table.
@@ -138,7 +139,9 @@ struct ClusterMember {
             guard let value = table[name] else { continue }
             guard let key = Setting.memberKeys.first(where: { $0.setting.key == "cluster.member.\(name)" }) else {
                 let names = Setting.memberKeys.map { String($0.setting.key.dropFirst("cluster.member.".count)) }
-                let hint = suggestion(name, names) { "\"\($0)\"" }
+                let ofEtcd = CommandLineFlags.settings[name]?.key
+                let meant = zip(names, Setting.memberKeys).first { $1.standsFor == ofEtcd }?.0 ?? ofEtcd
+                let hint = suggestion(meant ?? name, meant.map { [$0] } ?? names) { "\"\($0)\"" }
                 throw ConfigurationError(
                     location: table.keyLocation(name), message: "unknown key \"cluster.member.\(name)\"" + hint)
             }
@@ -157,6 +160,7 @@ struct ClusterMember {
         }
         name = scratch.member.name
         peerURLs = scratch.peers.advertise
+        clientURLs = scratch.clients.advertise
         for (listen, advertise) in [("peers.listen", "peers.advertise"), ("clients.listen", "clients.advertise")] {
             guard let source = values.first(where: { $0.key == advertise }),
                 let target = Setting.memberKeys.first(where: { $0.standsFor == listen })

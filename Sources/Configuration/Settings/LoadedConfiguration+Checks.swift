@@ -1,7 +1,6 @@
 // Defaults that depend on other settings, and rules between settings. Error messages follow etcd's
 // `server/embed/config.go` and `server/config/config.go` where etcd has the rule.
 
-import Glibc
 import MoonraftBase
 import MoonraftDNS
 import MoonraftTOML
@@ -11,6 +10,7 @@ extension LoadedConfiguration {
     /// Fills dependent defaults and checks rules between settings.
     mutating func resolve(_ names: NameService) throws(ConfigurationError) {
         try resolvePlaceholders()
+        try resolvePaths()
         try resolveMember()
         try checkListeners()
         try resolvePeerPattern()
@@ -21,6 +21,7 @@ extension LoadedConfiguration {
         try checkSizes()
         try checkWeights()
         try checkOutputs()
+        checkBackups()
         try checkTLS()
     }
 
@@ -51,9 +52,8 @@ extension LoadedConfiguration {
         }
         let adminSocket = configuration.clients.adminSocket
         if adminSocket.hasPrefix("unix:") { throw failure("clients.admin-socket", "takes a path, not a URL") }
-        let maxPathBytes = MemoryLayout.size(ofValue: sockaddr_un().sun_path) - 1
-        if adminSocket.utf8.count > maxPathBytes {
-            throw failure("clients.admin-socket", "the path of a socket has at most \(maxPathBytes) bytes")
+        if adminSocket.utf8.count > Self.maxSocketPathBytes {
+            throw failure("clients.admin-socket", "the path of a socket has at most \(Self.maxSocketPathBytes) bytes")
         }
         var taken: [EndpointURL: String] = [:]
         for (key, urls) in groups {
@@ -64,13 +64,25 @@ extension LoadedConfiguration {
                 if let other = urls.first(where: { $0.covers(url) && $0.isSecure != url.isSecure }) {
                     throw failure(key, "\(url) and \(other) cannot share a port: it is either with TLS or without")
                 }
-                guard url.canBeBound else { throw failure(key, "expected IP in URL for binding (\(url))") }
+                guard url.canBeBound else { throw hostNameFailure(key, url) }
                 // Port 0 asks the system for any free port.
                 if url.port != 0 || url.isUnixSocket, let other = taken.updateValue(key, forKey: url) {
                     throw failure(key, "\(url) is also in \(other)")
                 }
             }
         }
+    }
+
+    /// A member's table implies its listeners, so the error names the key that the table lacks.
+    private func hostNameFailure(_ key: String, _ url: EndpointURL) -> ConfigurationError {
+        guard case .file(let location) = origin(of: key),
+            let implied = clusterMembers.flatMap(\.implied).first(where: { $0.location == location })
+        else { return failure(key, "expected IP in URL for binding (\(url))") }
+        let name = implied.setting.key.trimmingPrefix("cluster.member.")
+        let everywhere = EndpointURL(url.scheme, host: "0.0.0.0", port: url.port)
+        return ConfigurationError(
+            location: location,
+            message: "a member cannot listen on the host name in \(url); add \(name) = [\"\(everywhere)\"] to its table")
     }
 
     private mutating func resolveAdvertised() throws(ConfigurationError) {

@@ -35,7 +35,9 @@ package struct LoadedConfiguration: Sendable {
     private(set) var unsupportedDiscovery: [EtcdFlags.Notice] = []
     private var origins: [String: Origin] = [:]
     /// The `[[cluster.member]]` tables, in file order.
-    private var clusterMembers: [ClusterMember] = []
+    private(set) var clusterMembers: [ClusterMember] = []
+    /// Where each section of the file begins.
+    private(set) var sectionLocations: [String: TOMLLocation] = [:]
     /// Values of the file that wait for the member's name.
     private var templates: [(setting: Setting, value: TOMLValue)] = []
 
@@ -82,15 +84,16 @@ package struct LoadedConfiguration: Sendable {
         else { return [try LoadedConfiguration(flags: flags, environment: environment, readFile: readFile)] }
         let text = try readFile(file)
         let table = try TOMLDocument.parse(text: text, file: file)
+        // The file may be a pipe, which can be read only once.
+        func read(_ name: String) throws(ConfigurationError) -> String { name == file ? text : try readFile(name) }
         guard let list = table["cluster"]?.table?["member"] else {
-            return [try LoadedConfiguration(flags: flags, environment: environment) { _ in text }]
+            return [try LoadedConfiguration(flags: flags, environment: environment, readFile: read)]
         }
         var all: [LoadedConfiguration] = []
         for member in try ClusterMember.list(list) {
             all.append(
                 try LoadedConfiguration(
-                    flags: flags.picking(member.name), environment: environment
-                ) { _ in text })
+                    flags: flags.picking(member.name), environment: environment, readFile: read))
         }
         return all
     }
@@ -233,6 +236,7 @@ package struct LoadedConfiguration: Sendable {
             if name == NodeConfiguration.pluginTableKey {
                 configuration.plugins.bindings = try Self.bindings(value)
             } else if Setting.sections.contains(where: { $0.name == name }) {
+                sectionLocations[name] = value.location
                 try apply(section: name, value)
             } else {
                 throw Self.unknownKey(name, root.keyLocation(name))
@@ -293,9 +297,15 @@ package struct LoadedConfiguration: Sendable {
     }
 
     private static func unknownKey(_ key: String, _ location: TOMLLocation?) -> ConfigurationError {
-        // The name may be correct but in the wrong section.
-        let name = key.split(separator: ".").last ?? ""
-        let moved = Setting.all.first { $0.name == name }?.key
+        // The name may be correct but in the wrong section, or it may be etcd's.
+        let name = String(key.split(separator: ".").last ?? "").replacing("_", with: "-")
+        let moved =
+            settingsByKey[key.replacing("_", with: "-")]?.key ?? Setting.all.first { $0.name == name }?.key
+            ?? CommandLineFlags.settings[name]?.key
+        if moved == nil, EtcdFlags.isKnown(name) {
+            return ConfigurationError(
+                location: location, message: "unknown key \"\(key)\"; etcd's --\(name) has no setting in Moonraft")
+        }
         let known =
             Setting.all.map(\.key)
             + (key.contains(".") ? [] : Setting.sections.map(\.name) + [NodeConfiguration.pluginTableKey])

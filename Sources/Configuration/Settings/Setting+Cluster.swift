@@ -13,8 +13,8 @@ extension Setting {
             "member.data-dir", \.member.dataDirectory, flag: "data-dir",
             """
             Directory of the write-ahead log and the database. It is created with mode 0700 and locked while the node \
-            runs. The node warns if others have access to it. Relative paths start at the working directory. Empty \
-            means NAME.moonraft if the node has a configuration file. Otherwise it means NAME.etcd, as in etcd.
+            runs. The node warns if others have access to it. Empty means a directory in the working directory: \
+            NAME.moonraft if the node has a configuration file, and otherwise NAME.etcd, as in etcd.
             """),
         .boolean(
             "member.import-etcd-data", \.member.importsEtcdData, flag: "import-etcd-data",

@@ -169,7 +169,8 @@ extension Setting {
             "plugins.folder", \.plugins.directory,
             """
             Directory with one subdirectory for each plugin. A relative path is resolved next to this file, then in \
-            the directory above it, then in the working directory.
+            the directory above it, then in the working directory. If there is no directory "plugins", that name means \
+            the bundled plugins.
             """),
         .choice(
             "plugins.audit-rule", \.plugins.auditRule,

@@ -62,7 +62,7 @@ struct ArchiveOptions: ParsableArguments {
         skipsDamagedBases: Bool = false
     ) throws -> (reader: ArchiveReader, location: String, settings: NodeConfiguration) {
         let flags = try file.flags(arguments, takesOperands: true)
-        let settings = try LoadedConfiguration(flags).configuration
+        let settings = try makesDataDirectory ? LoadedConfiguration(flags).configuration : Self.anyMember(flags)
         var location = ArchiveLocation(settings)
         location.text = flags.operands.first ?? location.text
         guard !location.text.isEmpty, flags.operands.count <= 1 else {
@@ -86,6 +86,17 @@ struct ArchiveOptions: ParsableArguments {
         }
         let reader = try ArchiveReader(location, environment: ProcessInfo.processInfo.environment, options)
         return (reader, location.text, settings)
+    }
+
+    /// The settings of the selected member. None needs to be selected if all members share the archive.
+    private static func anyMember(_ flags: CommandLineFlags) throws -> NodeConfiguration {
+        let members = try LoadedConfiguration.all(flags: flags, environment: ProcessInfo.processInfo.environment)
+            .map(\.configuration)
+        guard let first = members.first else { return try LoadedConfiguration(flags).configuration }
+        guard !flags.operands.isEmpty || members.allSatisfy({ ArchiveLocation($0) == ArchiveLocation(first) }) else {
+            throw ConfigurationError(message: "each member has its own archive; pick one by --member NAME")
+        }
+        return first
     }
 }
 

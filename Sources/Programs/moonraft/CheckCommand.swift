@@ -1,4 +1,6 @@
 import ArgumentParser
+import Glibc
+import MoonraftSettings
 import MoonraftTOML
 import MoonraftTracing
 
@@ -15,9 +17,12 @@ struct CheckCommand: ParsableCommand {
 
     func run() throws {
         let configurations = try file.loadMembers(settings)
+        var printed: Set<String> = []
         for loaded in configurations {
             let whose = configurations.count > 1 ? "\(loaded.configuration.member.name): " : ""
-            for warning in loaded.warnings { print("warning: \(warning)") }
+            for warning in try loaded.warnings + loaded.review() where printed.insert(warning).inserted {
+                print("warning: \(warning)")
+            }
             for note in loaded.notes { print("note: \(note)") }
             let plugins = try LoadedPlugins(loaded) { line in
                 guard line.level == .warning || line.level == .error else { return }
@@ -28,9 +33,9 @@ struct CheckCommand: ParsableCommand {
                 let peers = try PeerTLS(loaded, logger: nil).problems(at: loaded.configuration.peers.advertise)
                 for problem in try ClientTLS.check(loaded) + peers { print("warning: \(problem)") }
             } catch {
-                if whose.isEmpty { throw error }
-                throw ConfigurationError(
-                    message: "\(whose)\(error). On a machine that has the keys of one member only, add --member NAME")
+                let isElsewhere = !Self.hasKeys(loaded) && configurations.contains(where: Self.hasKeys)
+                let hint = isElsewhere ? ". On a machine that has the keys of one member only, add --member NAME" : ""
+                throw ConfigurationError(message: "\(whose)\(error)\(hint)")
             }
             try ScheduledBackups.check(loaded.configuration)
             _ = try TracingOptions(loaded) { print("warning: \($0)") }
@@ -38,5 +43,11 @@ struct CheckCommand: ParsableCommand {
             if !users.isEmpty { _ = try DeclaredUsers.read(users) }
             print("\(whose)configuration ok, \(plugins.set.plugins.count) plugins ok")
         }
+    }
+
+    /// Whether the private keys of this member are on this machine.
+    private static func hasKeys(_ loaded: LoadedConfiguration) -> Bool {
+        let keys = [loaded.configuration.clientTLS.key, loaded.configuration.peerTLS.key]
+        return keys.allSatisfy { $0.isEmpty || access($0, F_OK) == 0 }
     }
 }

@@ -52,11 +52,16 @@ struct LoadedPlugins {
     /// Looks for a relative directory next to the configuration file, then above it, then in the working directory.
     private static func directory(_ directory: String, base: String) -> String {
         if directory.hasPrefix("/") { return directory }
-        for candidate in ["\(base)/\(directory)", "\(base)/../\(directory)"]
-        where FileManager.default.fileExists(atPath: candidate) {
-            return candidate
-        }
-        return directory
+        var candidates = ["\(base)/\(directory)", "\(base)/../\(directory)", directory]
+        if directory == NodeConfiguration().plugins.directory { candidates += bundledDirectories }
+        return candidates.first { FileManager.default.fileExists(atPath: $0) } ?? directory
+    }
+
+    /// Where the bundled plugins are in a package, in an archive or a checkout, and in an image.
+    private static var bundledDirectories: [String] {
+        let program = try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe")
+        let prefix = directory(of: directory(of: program ?? "/usr/bin/moonraft"))
+        return ["\(prefix)/share/moonraft/plugins", "\(prefix)/plugins", "/usr/share/moonraft/plugins"]
     }
 
     /// Whether a value in a binding's configuration must not be printed.

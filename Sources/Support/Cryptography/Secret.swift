@@ -2,6 +2,9 @@ import CMoonraftCrypto
 
 /// Helpers for secrets: comparison, random bytes and wiping.
 package enum Secret {
+    private static let passwordLetters = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789")
+    private static let passwordLength = 32
+
     /// Equality in a time that depends only on the lengths.
     package static func equal(_ a: UnsafeRawBufferPointer, _ b: UnsafeRawBufferPointer) -> Bool {
         guard a.count == b.count else { return false }
@@ -20,6 +23,11 @@ package enum Secret {
             precondition(done, "the system gives no \(count) random bytes")
             initialized = count
         }
+    }
+
+    /// A new password that needs no quotes in a shell or a URL.
+    package static func password() -> String {
+        String((0..<passwordLength).compactMap { _ in passwordLetters.randomElement() })
     }
 
     /// Overwrites a secret that is no longer needed. Other copies of the array keep it.

@@ -19,8 +19,13 @@ package enum SettingText {
         ("ms", 1_000_000), ("us", 1_000), ("µs", 1_000), ("μs", 1_000), ("ns", 1),
     ]
 
+    /// These are read but never printed, because neither Go nor earlier releases know them.
+    private static let longDurationUnits: [(name: String, nanoseconds: Int64)] = [
+        ("w", 604_800_000_000_000), ("d", 86_400_000_000_000),
+    ]
+
     /// Reads Go's duration format: one or more numbers, each with a unit, largest first by convention ("1h30m", "1.5s",
-    /// "100ms"); "0" needs no unit.
+    /// "100ms"); "0" needs no unit. Days and weeks ("7d", "2w") are understood too.
     package static func duration(_ text: String) throws(Problem) -> Duration {
         let problem = Problem(
             message: "expected a duration such as \"100ms\", \"5s\" or \"1h30m\", found \"\(text)\"")
@@ -33,7 +38,7 @@ package enum SettingText {
             rest = rest.dropFirst(digits.count)
             let name = rest.prefix { !($0.isASCII && ($0.isNumber || $0 == ".")) }
             rest = rest.dropFirst(name.count)
-            guard let unit = durationUnits.first(where: { $0.name == name }),
+            guard let unit = (durationUnits + longDurationUnits).first(where: { $0.name == name }),
                 let part = decimal(digits, times: unit.nanoseconds)
             else { throw problem }
             let (sum, overflow) = total.addingReportingOverflow(part)
@@ -58,9 +63,12 @@ package enum SettingText {
     private static let sizeUnits: [(name: String, bytes: Int64)] = [
         ("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10),
         ("TB", 1_000_000_000_000), ("GB", 1_000_000_000), ("MB", 1_000_000), ("KB", 1_000), ("B", 1),
+        // As in Kubernetes.
+        ("Ti", 1 << 40), ("Gi", 1 << 30), ("Mi", 1 << 20), ("Ki", 1 << 10),
+        ("T", 1_000_000_000_000), ("G", 1_000_000_000), ("M", 1_000_000), ("K", 1_000), ("k", 1_000), ("kB", 1_000),
     ]
 
-    /// Reads a number of bytes: plain ("1572864") or with a unit ("1.5MiB", "64 KiB", "2GB").
+    /// Reads a number of bytes: plain ("1572864") or with a unit ("1.5MiB", "64 KiB", "2GB", "8Gi", "8G").
     package static func size(_ text: String) throws(Problem) -> Int {
         let digits = text.prefix { $0.isASCII && ($0.isNumber || $0 == ".") }
         let name = text.dropFirst(digits.count).drop { $0 == " " }

@@ -2,6 +2,7 @@
 
 #include <openssl/err.h>
 #include <openssl/pem.h>
+#include <openssl/pkcs12.h>
 #include <openssl/rand.h>
 #include <openssl/x509v3.h>
 #include <stdlib.h>
@@ -204,4 +205,22 @@ int ctls_make_certificate(
     X509_free(x509);
     EVP_PKEY_free(made);
     return is_good && *certificate && *key ? 0 : -1;
+}
+
+size_t ctls_make_pkcs12(
+    struct ctls_bytes certificate_pem, struct ctls_bytes key_pem, const char *name, const char *password,
+    unsigned char *out, size_t capacity, char *message) {
+    STACK_OF(X509) *chain = ctls_read_certificates(certificate_pem);
+    BIO *key_text = reader(key_pem);
+    EVP_PKEY *key = key_text ? PEM_read_bio_PrivateKey(key_text, NULL, NULL, "") : NULL;
+    // The zeros select OpenSSL's default ciphers and iterations.
+    PKCS12 *bundle = chain && key ? PKCS12_create(password, name, key, sk_X509_value(chain, 0), NULL, 0, 0, 0, 0, 0) : NULL;
+    int count = bundle ? i2d_PKCS12(bundle, NULL) : 0;
+    int is_good = count > 0 && (size_t)count <= capacity && i2d_PKCS12(bundle, &out) == count;
+    if (!is_good) ctls_error_text(message, "the PKCS #12 file cannot be made");
+    PKCS12_free(bundle);
+    EVP_PKEY_free(key);
+    BIO_free(key_text);
+    sk_X509_pop_free(chain, X509_free);
+    return is_good ? (size_t)count : 0;
 }

@@ -88,7 +88,8 @@ def carry_out(page, form, result):
 def test_it_is_off_unless_configured(tmp_path, binary):
     server = Server(tmp_path).start()
     try:
-        assert ask(server, "/console/", method="GET")[0] == 404
+        response = ask(server, "/console/", method="GET")
+        assert response[0] == 404 and "clients.console" in str(response)
         status, text, _ = ask(server, "/v3/console/figures", {})
         assert status == 501 and "clients.console" in text
     finally:

@@ -76,9 +76,10 @@ package final class PluginSet: Sendable {
                 do {
                     package = try PluginPackage(directory: path)
                 } catch  where error.file == path {
+                    let hint = binding.path == nil ? "; plugins.folder names the directory of plugins" : ""
                     throw PluginError(
                         location: binding.table["path"]?.location ?? binding.location,
-                        message: "plugin \"\(binding.id)\": \(error)")
+                        message: "plugin \"\(binding.id)\": \(error)\(hint)")
                 }
                 manifest = try PluginManifest(package)
                 packages[path] = (package, manifest)

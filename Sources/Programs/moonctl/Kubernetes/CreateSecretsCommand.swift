@@ -36,10 +36,6 @@ struct CreateSecretsCommand: AsyncParsableCommand {
     }
 
     private static let validSeconds: Int64 = 3650 * 86_400
-    private static let passwordLetters = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789".utf8)
-    private static let passwordLength = 32
-    /// The limit of X.509.
-    private static let maxCommonNameLength = 64
 
     @Argument(help: "The Secrets, as JSON.") var secrets: String
     @Option(help: "The directory with the token and the authority of the pod's service account.")
@@ -54,7 +50,7 @@ struct CreateSecretsCommand: AsyncParsableCommand {
         }
         let api = try KubernetesSecrets(serviceAccount: serviceAccount, wanted.metadata)
         for name in wanted.passwords {
-            let password = (0..<Self.passwordLength).compactMap { _ in Self.passwordLetters.randomElement() }
+            let password = Secret.password().utf8
             _ = try await api.create(name, type: "Opaque", unlessPresent: ["password": Data(password)])
         }
         for authority in wanted.authorities {
@@ -95,7 +91,7 @@ struct CreateSecretsCommand: AsyncParsableCommand {
     {
         do {
             let made = try CertifiedKey(
-                commonName: String(commonName.prefix(maxCommonNameLength)), hosts: wanted?.names ?? [],
+                commonName: String(commonName.prefix(CertifiedKey.maxCommonNameLength)), hosts: wanted?.names ?? [],
                 usages: wanted?.usages ?? CertifiedKey.Usage.allCases, validFor: validSeconds, issuer: issuer)
             return ["tls.crt": Data(made.certificate), "tls.key": Data(made.key)]
         } catch {

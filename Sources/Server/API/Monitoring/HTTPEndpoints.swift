@@ -58,7 +58,8 @@ final class HTTPEndpoints {
             gateway?.servePage(.pluginReload, request, loop, responder)
         case .console(let file) where context.options.http.hasConsole: ConsolePages.serve(file, request, responder)
         case .v2: missing("etcd's v2 API is not in this version; use the v3 API", responder)
-        case .console, .unknown: text(responder, 404, "404 page not found\n")
+        case .console: text(responder, 404, "moonraft: the console is switched off; see clients.console\n")
+        case .unknown: text(responder, 404, "404 page not found\n")
         }
     }
 

@@ -26,7 +26,9 @@ package struct AgeRecipient: Hashable, Sendable {
         self.bytes = bytes
     }
 
-    init(of identity: AgeIdentity) { bytes = identity.publicKey }
+    package init(of identity: AgeIdentity) { bytes = identity.publicKey }
+
+    package var text: String { Bech32.encode(bytes, prefix: "age") }
 }
 
 /// A secret key: `AGE-SECRET-KEY-1…`.
@@ -36,7 +38,7 @@ package struct AgeIdentity: Sendable {
     private let secret: [UInt8]
 
     /// A new random key.
-    init() { secret = Secret.random(Int(MOONRAFT_X25519_BYTES)) }
+    package init() { secret = Secret.random(Int(MOONRAFT_X25519_BYTES)) }
 
     private init?(_ text: String) {
         guard let bytes = Bech32.decode(text, prefix: Self.prefix), bytes.count == Int(MOONRAFT_X25519_BYTES) else {
@@ -57,6 +59,12 @@ package struct AgeIdentity: Sendable {
         }
         if identities.isEmpty { throw AgeError("there is no secret key in it") }
         return identities
+    }
+
+    /// An identity file with this key.
+    package var fileText: String {
+        let key = Bech32.encode(secret, prefix: Self.prefix.lowercased()).uppercased()
+        return "# public key: \(AgeRecipient(of: self).text)\n\(key)\n"
     }
 
     var publicKey: [UInt8] {
@@ -84,9 +92,8 @@ private enum Bech32 {
         guard text.hasPrefix(prefix + "1"), text == text.lowercased() || text == text.uppercased() else { return nil }
         let rest = text.lowercased().utf8.dropFirst(prefix.utf8.count + 1)
         let digits = rest.compactMap { alphabet.firstIndex(of: $0).map(UInt8.init) }
-        let name = Array(prefix.lowercased().utf8)
         guard digits.count == rest.count, digits.count >= checksumDigits,
-            checksum(name.map { $0 >> 5 } + [0] + name.map { $0 & 31 } + digits) == 1
+            checksum(expanded(prefix.lowercased()) + digits) == 1
         else { return nil }
         var bytes: [UInt8] = []
         var pending: (value: UInt32, bits: UInt32) = (0, 0)
@@ -98,6 +105,29 @@ private enum Bech32 {
             pending.value &= 1 << pending.bits - 1
         }
         return pending.bits < 5 && pending.value == 0 ? bytes : nil
+    }
+
+    /// - Parameter prefix: in lower case.
+    static func encode(_ bytes: [UInt8], prefix: String) -> String {
+        var digits: [UInt8] = []
+        var pending: (value: UInt32, bits: UInt32) = (0, 0)
+        for byte in bytes {
+            pending = (pending.value << 8 | UInt32(byte), pending.bits + 8)
+            while pending.bits >= 5 {
+                pending.bits -= 5
+                digits.append(UInt8(pending.value >> pending.bits & 31))
+            }
+        }
+        if pending.bits > 0 { digits.append(UInt8(pending.value << (5 - pending.bits) & 31)) }
+        let sum = checksum(expanded(prefix) + digits + [UInt8](repeating: 0, count: checksumDigits)) ^ 1
+        for place in (0..<checksumDigits).reversed() { digits.append(UInt8(sum >> (5 * place) & 31)) }
+        return prefix + "1" + String(decoding: digits.map { alphabet[Int($0)] }, as: UTF8.self)
+    }
+
+    /// The digits with which the prefix enters the checksum.
+    private static func expanded(_ prefix: String) -> [UInt8] {
+        let name = Array(prefix.utf8)
+        return name.map { $0 >> 5 } + [0] + name.map { $0 & 31 }
     }
 
     private static func checksum(_ digits: [UInt8]) -> UInt32 {

@@ -167,4 +167,9 @@ int ctls_make_certificate(
     const char *_Nonnull usages, int64_t valid_seconds, struct ctls_bytes issuer, struct ctls_bytes issuer_key,
     char *_Nullable *_Nonnull certificate, char *_Nullable *_Nonnull key, char *_Nonnull message);
 
+// Packs a certificate and its key into a PKCS #12 file. Returns its length, or 0 with the reason in `message`.
+size_t ctls_make_pkcs12(
+    struct ctls_bytes certificate_pem, struct ctls_bytes key_pem, const char *_Nonnull name,
+    const char *_Nonnull password, unsigned char *_Nonnull out, size_t capacity, char *_Nonnull message);
+
 #endif
