@@ -21,7 +21,6 @@ extension LoadedConfiguration {
         try checkSizes()
         try checkWeights()
         try checkOutputs()
-        checkBackups()
         try checkTLS()
     }
 
@@ -52,8 +51,9 @@ extension LoadedConfiguration {
         }
         let adminSocket = configuration.clients.adminSocket
         if adminSocket.hasPrefix("unix:") { throw failure("clients.admin-socket", "takes a path, not a URL") }
-        if adminSocket.utf8.count > Self.maxSocketPathBytes {
-            throw failure("clients.admin-socket", "the path of a socket has at most \(Self.maxSocketPathBytes) bytes")
+        if adminSocket.utf8.count > PathResolver.maxSocketPathBytes {
+            throw failure(
+                "clients.admin-socket", "the path of a socket has at most \(PathResolver.maxSocketPathBytes) bytes")
         }
         var taken: [EndpointURL: String] = [:]
         for (key, urls) in groups {
@@ -82,7 +82,8 @@ extension LoadedConfiguration {
         let everywhere = EndpointURL(url.scheme, host: "0.0.0.0", port: url.port)
         return ConfigurationError(
             location: location,
-            message: "a member cannot listen on the host name in \(url); add \(name) = [\"\(everywhere)\"] to its table")
+            message: "a member cannot listen on the host name in \(url); add \(name) = [\"\(everywhere)\"] to its table"
+        )
     }
 
     private mutating func resolveAdvertised() throws(ConfigurationError) {

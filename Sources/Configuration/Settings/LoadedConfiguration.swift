@@ -278,6 +278,14 @@ package struct LoadedConfiguration: Sendable {
         }
     }
 
+    mutating func resolvePaths() throws(ConfigurationError) {
+        var locations: [String: TOMLLocation] = [:]
+        for case (let key, .file(let location)) in origins where location.file == file { locations[key] = location }
+        var resolver = PathResolver()
+        try resolver.resolve(&configuration, locations)
+        warnings += resolver.warnings
+    }
+
     private static func bindings(_ value: TOMLValue) throws(ConfigurationError) -> [TOMLTable] {
         let key = NodeConfiguration.pluginTableKey
         guard let elements = value.array else {

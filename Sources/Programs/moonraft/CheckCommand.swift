@@ -20,7 +20,8 @@ struct CheckCommand: ParsableCommand {
         var printed: Set<String> = []
         for loaded in configurations {
             let whose = configurations.count > 1 ? "\(loaded.configuration.member.name): " : ""
-            for warning in try loaded.warnings + loaded.review() where printed.insert(warning).inserted {
+            let warnings = try loaded.warnings + ConfigurationReview(of: loaded).run()
+            for warning in warnings where printed.insert(warning).inserted {
                 print("warning: \(warning)")
             }
             for note in loaded.notes { print("note: \(note)") }

@@ -18,7 +18,8 @@ struct Moonraft: ParsableCommand {
         abstract: "A distributed key-value store with etcd's API and Lua plugins.",
         usage: "moonraft [--config <file>] [--member <name>] [<settings> ...]\nmoonraft <subcommand>",
         subcommands: [
-            ServeCommand.self, CheckCommand.self, ConfigCommand.self, PluginCommand.self, AuditCommand.self,
+            ServeCommand.self, InitCommand.self, CertCommand.self, CheckCommand.self, ConfigCommand.self,
+            PluginCommand.self, AuditCommand.self,
             SnapshotCommand.self, BackupCommand.self, VersionCommand.self,
         ],
         defaultSubcommand: ServeCommand.self)

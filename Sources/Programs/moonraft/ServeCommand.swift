@@ -55,7 +55,7 @@ struct ServeCommand: ParsableCommand {
             StructuredLogHandler(
                 label: label, level: settings.log.level, format: settings.log.format, output: output)
         }
-        for warning in loaded.warnings { logger.warning("\(warning)") }
+        for warning in loaded.warnings + ConfigurationReview(of: loaded).backupWarnings { logger.warning("\(warning)") }
         for note in loaded.notes { logger.info("\(note)") }
         let manager = ServiceManager(environment: ProcessInfo.processInfo.environment, logger: logger)
         signal(SIGPIPE, SIG_IGN)

@@ -15,6 +15,9 @@ struct ClusterContext: Equatable, Sendable {
         ["insecure-transport"],
     ]
 
+    /// The flags that name files.
+    static let files = ["cacert", "cert", "key"]
+
     private static let secrets: Set<String> = ["password", "auth-jwt-token"]
 
     let name: String
@@ -71,6 +74,10 @@ struct ClusterContext: Equatable, Sendable {
                 throw ConfigurationError(location: table.keyLocation(key), message: "a context has no \(key)")
             }
             switch value.content {
+            case .string(let path) where Self.files.contains(key):
+                // The file is written back, so a path that leads nowhere from it stays as it is.
+                let relative = RelativePath(path, in: value.location.file)
+                values[key] = relative?.existsFromFile == true ? relative?.fromFile : path
             case .string(let text): values[key] = text
             case .boolean(let truth): values[key] = "\(truth)"
             case .array(let items):

@@ -2,11 +2,11 @@ import ArgumentParser
 import Glibc
 import Moonraft
 
-/// `context list | use | add | remove | current`.
+/// `context list | use | add | import | remove | current`.
 struct ContextCommands: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "context", abstract: "Names for clusters, with their endpoints and certificates.",
-        subcommands: [Add.self, Current.self, List.self, Remove.self, Use.self])
+        subcommands: [Add.self, Current.self, Import.self, List.self, Remove.self, Use.self])
 
     struct List: ClientCommand {
         static let configuration = CommandConfiguration(
@@ -90,25 +90,35 @@ struct ContextCommands: AsyncParsableCommand {
 
         func run() async throws(CommandError) {
             let name = name.text
-            let path = try lockedPath()
-            var file = try ContextFile.read(path)
             guard !name.isEmpty else { throw .badArguments("a context needs a name") }
             guard global.endpoints != nil || global.discoverySrv != nil else {
                 throw .badArguments("context add command needs --endpoints or --discovery-srv")
             }
-            if file[name] != nil, !replace {
-                throw CommandError(.error, "there is a context \(name) already", hint: "Add --replace to replace it.")
+            let values = global.values.filter { ClusterContext.groups.joined().contains($0.key) }
+            try await store([ClusterContext(name: name, values: values)], replacing: replace)
+        }
+    }
+
+    struct Import: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "import", abstract: "Adds the contexts of a file. Its certificates stay where they are.",
+            discussion: """
+                EXAMPLES:
+                  # The administrator that moonraft init has made
+                  moonctl context import production/users/root/context.toml
+                """)
+
+        @Argument(help: "A file of contexts.", completion: .file()) var file: RawArgument
+        @Flag(help: "Replace existing contexts with the same names.") var replace = false
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            guard access(file.text, R_OK) == 0 else { throw ContextFile.failure(file.text) }
+            let contexts = try ContextFile.read(file.text).contexts
+            guard !contexts.isEmpty, contexts.allSatisfy({ !$0.name.isEmpty && !$0.place.isEmpty }) else {
+                throw CommandError(.error, "\(file.text): expected [context.NAME] tables with endpoints")
             }
-            let context = ClusterContext(name: name, values: try values(global))
-            if let old = file[name] { try await LoginFile(context: name, place: old.place)?.remove() }
-            file.set(context)
-            let isFirst = file.contexts.count == 1
-            if isFirst { file.current = name }
-            try file.write(path)
-            say(
-                "Added \(name): \(context.place)"
-                    + (file.current == name ? "" : ". To use it: moonctl context use \(name)")
-            )
+            try await store(contexts, replacing: replace)
         }
     }
 
@@ -150,10 +160,33 @@ struct ContextCommands: AsyncParsableCommand {
         return path
     }
 
-    /// The flags of the command line that a context can store. The files must be found from every directory.
-    private static func values(_ flags: GlobalFlags) throws(CommandError) -> [String: String] {
-        var values = flags.values.filter { ClusterContext.groups.joined().contains($0.key) }
-        for name in ["cacert", "cert", "key"] {
+    /// Adds all of the contexts, or none. The user's first context is used at once.
+    private static func store(_ contexts: [ClusterContext], replacing: Bool) async throws(CommandError) {
+        let path = try lockedPath()
+        let before = try ContextFile.read(path)
+        var file = before
+        for context in contexts {
+            if before[context.name] != nil, !replacing {
+                throw CommandError(
+                    .error, "there is a context \(context.name) already", hint: "Add --replace to replace it.")
+            }
+            file.set(try checked(context))
+            if file.contexts.count == 1 { file.current = context.name }
+        }
+        for old in contexts.compactMap({ before[$0.name] }) {
+            try await LoginFile(context: old.name, place: old.place)?.remove()
+        }
+        try file.write(path)
+        for context in contexts {
+            let hint = file.current == context.name ? "" : ". To use it: moonctl context use \(context.name)"
+            say("Added \(context.name): \(context.place)\(hint)")
+        }
+    }
+
+    /// The context with absolute paths, because its files must be found from every directory.
+    private static func checked(_ context: ClusterContext) throws(CommandError) -> ClusterContext {
+        var values = context.values
+        for name in ClusterContext.files {
             guard let file = values[name], !file.isEmpty else { continue }
             guard let absolute = realpath(file, nil) else {
                 throw CommandError(.error, "--\(name): \(file): \(String(cString: strerror(errno)))")
@@ -161,8 +194,8 @@ struct ContextCommands: AsyncParsableCommand {
             values[name] = String(cString: absolute)
             free(absolute)
         }
-        for endpoint in flags.endpoints ?? [] { _ = try Endpoint(argument: endpoint) }
-        return values
+        for endpoint in context.endpoints { _ = try Endpoint(argument: endpoint) }
+        return ClusterContext(name: context.name, values: values)
     }
 
     private static func say(_ text: String) {

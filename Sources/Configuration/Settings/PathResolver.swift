@@ -1,20 +1,24 @@
-// Lets the relative paths of the TOML file start at that file. Those of flags, variables and etcd's own file start at the
-// working directory, as in etcd.
-
 import Glibc
 import MoonraftDisk
 import MoonraftTOML
 
-extension LoadedConfiguration {
+/// Lets the relative paths of the TOML file start at that file. Those of flags, variables and etcd's own file start at the
+/// working directory, as in etcd.
+package struct PathResolver {
     /// What a member does with a path.
     private enum PathUse { case read, create, socket, data }
 
     static let maxSocketPathBytes = MemoryLayout.size(ofValue: sockaddr_un().sun_path) - 1
     private static let logStreams: Set<String> = ["default", "stderr", "stdout", "systemd/journal"]
 
-    mutating func resolvePaths() throws(ConfigurationError) {
+    private(set) var warnings: [String] = []
+
+    /// - Parameter locations: where the file sets each key whose value is in use.
+    mutating func resolve(_ configuration: inout NodeConfiguration, _ locations: [String: TOMLLocation])
+        throws(ConfigurationError)
+    {
         for setting in Setting.all {
-            guard case .file(let location) = origin(of: setting.key), location.file == file,
+            guard let location = locations[setting.key],
                 let value = try resolvingPaths(in: setting.read(configuration), of: setting.key, at: location)
             else { continue }
             setting.write(&configuration, value)
@@ -56,7 +60,9 @@ extension LoadedConfiguration {
     }
 
     /// Whether the place of an archive was meant as a URL, even if it is a wrong one.
-    static func resemblesURL(_ text: String) -> Bool { text.lowercased().hasPrefix("s3:") || text.contains("://") }
+    package static func resemblesURL(_ text: String) -> Bool {
+        text.lowercased().hasPrefix("s3:") || text.contains("://")
+    }
 
     private mutating func resolve(
         _ text: String, _ use: PathUse, of key: String, at location: TOMLLocation

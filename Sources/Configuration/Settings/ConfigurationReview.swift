@@ -1,40 +1,44 @@
-// What `moonraft check` finds beyond the rules of a start. A member starts in spite of most of it, because it can still serve
-// its clients, and it must not wait for the file system of an archive.
-
 import Glibc
 import MoonraftDisk
 import MoonraftTOML
 import MoonraftText
 
-extension LoadedConfiguration {
+/// What `moonraft check` finds beyond the rules of a start. A member starts in spite of most of it, because it can still serve
+/// its clients, and it must not wait for the file system of an archive.
+package struct ConfigurationReview {
+    private let loaded: LoadedConfiguration
+    private var configuration: NodeConfiguration { loaded.configuration }
+
+    package init(of loaded: LoadedConfiguration) { self.loaded = loaded }
+
     /// Reviews the settings, and the places on this machine that they name.
     ///
     /// - Returns: warnings about what is probably not meant.
     /// - Throws: what cannot work.
-    package func review() throws(ConfigurationError) -> [String] {
+    package func run() throws(ConfigurationError) -> [String] {
         if let error = malformedBucket { throw error }
         let directories = [
             ("member.data-dir", configuration.member.dataDirectory), ("backup.folder", configuration.backup.directory),
         ]
         for (key, path) in directories where Self.isBlockedByFile(path) {
-            throw failure(key, "\(path) is not a directory")
+            throw loaded.failure(key, "\(path) is not a directory")
         }
-        return try reviewSockets() + reviewMembers()
+        return try backupWarnings + reviewSockets() + reviewMembers()
     }
 
-    /// Warns of settings that look like backups, but make none.
-    mutating func checkBackups() {
-        if let error = malformedBucket { warnings.append("\(error)") }
-        guard configuration.backup.directory.isEmpty, let location = sectionLocations["backup"],
-            origin(of: "backup.folder") == .standard || !configuration.backup.recipients.isEmpty
-        else { return }
-        warnings.append("\(location): [backup] has no folder, so this file enables no backups")
+    /// Warnings about settings that look like backups, but make none. They need no file system, so a start logs them too.
+    package var backupWarnings: [String] {
+        if let error = malformedBucket { return ["\(error)"] }
+        guard configuration.backup.directory.isEmpty, let location = loaded.sectionLocations["backup"],
+            loaded.origin(of: "backup.folder") == .standard || !configuration.backup.recipients.isEmpty
+        else { return [] }
+        return ["\(location): [backup] has no folder, so this file enables no backups"]
     }
 
     private var malformedBucket: ConfigurationError? {
         let folder = configuration.backup.directory
-        guard Self.resemblesURL(folder), !folder.hasPrefix("s3://") else { return nil }
-        return failure("backup.folder", "\"\(folder)\" is neither a directory nor s3://BUCKET/PREFIX")
+        guard PathResolver.resemblesURL(folder), !folder.hasPrefix("s3://") else { return nil }
+        return loaded.failure("backup.folder", "\"\(folder)\" is neither a directory nor s3://BUCKET/PREFIX")
     }
 
     private func reviewSockets() throws(ConfigurationError) -> [String] {
@@ -47,7 +51,7 @@ extension LoadedConfiguration {
         for (key, path) in sockets where !path.isEmpty {
             let directory = parentDirectory(of: path)
             guard access(directory + "/", F_OK) != 0, errno != EACCES else { continue }
-            let error = failure(key, "cannot listen on \(path): its directory does not exist")
+            let error = loaded.failure(key, "cannot listen on \(path): its directory does not exist")
             guard directory.hasPrefix("/run/") else { throw error }
             found.append("\(error), unless the service manager creates it at the start")
         }
@@ -59,10 +63,10 @@ extension LoadedConfiguration {
         let cluster = configuration.cluster
         if (cluster.isManaged ? cluster.size : cluster.initialMembers.count) == 2 {
             let key = cluster.isManaged ? "cluster.size" : "cluster.initial"
-            found.append("\(failure(key, "a cluster of two members stops when either one fails; use three"))")
+            found.append("\(loaded.failure(key, "a cluster of two members stops when either one fails; use three"))")
         }
         var owners: [EndpointURL: String] = [:]
-        for member in clusterMembers {
+        for member in loaded.clusterMembers {
             for url in member.clientURLs {
                 guard let other = owners.updateValue(member.name, forKey: url) else { continue }
                 found.append(

@@ -1,0 +1,152 @@
+import MoonraftTOML
+import MoonraftText
+
+/// What `moonraft init` is told about a new cluster, and the configuration file that follows from it.
+package struct ClusterPlan: Sendable {
+    package struct Member: Equatable, Sendable {
+        package let name: String
+        package let clientURL: EndpointURL
+        package let peerURL: EndpointURL
+    }
+
+    /// The directories in which the Debian package's service may write.
+    package static let packageDataDirectory = "/var/lib/moonraft"
+    package static let packageBackupDirectory = "/var/backups/moonraft"
+
+    package let members: [Member]
+    /// Each member keeps its data below this directory, under its name. A package's service has already run as a cluster of
+    /// one, and its data must be neither used nor deleted.
+    package var dataDirectory = Self.packageDataDirectory
+    /// The archive that all members share; nil if each keeps its own.
+    package var sharedArchive: String?
+
+    /// - Parameter arguments: `NAME=HOST` or `NAME=HOST:PORT` for each member.
+    package init(members arguments: [String]) throws(ConfigurationError) {
+        var members: [Member] = []
+        var owners: [EndpointURL: String] = [:]
+        for argument in arguments {
+            let member = try Member(argument)
+            if members.contains(where: { $0.name == member.name }) {
+                throw ConfigurationError(message: "two members are called \(member.name)")
+            }
+            for url in [member.clientURL, member.peerURL] {
+                guard let other = owners.updateValue(member.name, forKey: url) else { continue }
+                throw ConfigurationError(
+                    message: "\(other) and \(member.name) would both use \(url); a member needs its port and the next")
+            }
+            members.append(member)
+        }
+        self.members = members
+    }
+
+    /// - Parameters:
+    ///   - token: distinguishes the cluster from others with the same addresses.
+    ///   - recipient: the public key for the backups.
+    package func file(token: String, recipient: String) -> String {
+        """
+        # All members read this file. --member or MOONRAFT_MEMBER selects one, and {name} stands for its name.
+        # Paths start at this file. "moonraft config" describes every setting.
+
+        [member]
+        data-dir = \(TOMLText.quoted(dataDirectory + "/{name}"))
+
+        [cluster]
+        initial-token = \(TOMLText.quoted(token))
+
+        [clients]
+        console = true
+
+        # Every client needs a certificate, which names its user: moonraft cert user NAME
+        [client-tls]
+        cert-file = "{name}/server.crt"
+        key-file = "{name}/server.key"
+        trusted-ca-file = "shared/client-ca.crt"
+        client-cert-auth = true
+
+        # Members have their own authority, so no client can pose as a member.
+        [peer-tls]
+        cert-file = "{name}/peer.crt"
+        key-file = "{name}/peer.key"
+        trusted-ca-file = "shared/peer-ca.crt"
+        client-cert-auth = true
+
+        [auth]
+        users-file = "shared/users.toml"
+
+        # The history that watchers can catch up from. Older revisions are in the backups.
+        [compaction]
+        auto-retention = "1h"
+
+        # Every second of the last week can be restored, with private/backup.key.
+        [backup]
+        \(archive)
+        recipients = [\(TOMLText.quoted(recipient))]
+        interval = "12h"
+        keep = 15
+
+        # Records who has changed what, and who was denied: moonctl audit
+        [[plugin]]
+        name = "audit-log"
+        match.stages = ["completed"]
+        config.rules = [
+          { level = "keys", denied = true },
+          { level = "none", rpcs = ["range", "watch", "status", "lease_keep_alive"] },
+        ]
+
+        \(members.map(\.table).joined(separator: "\n\n"))
+
+        """
+    }
+
+    private var archive: String {
+        if let sharedArchive { return "folder = \(TOMLText.quoted(sharedArchive))" }
+        return """
+            # Each machine keeps its own archive. "s3://BUCKET/PREFIX", without every-member, survives the loss of all.
+            folder = \(TOMLText.quoted(Self.packageBackupDirectory))
+            every-member = true
+            """
+    }
+}
+
+extension ClusterPlan.Member {
+    private static let defaultPort = 2379
+
+    fileprivate init(_ argument: String) throws(ConfigurationError) {
+        let parts = argument.split(separator: "=", maxSplits: 1)
+        let address = parts.last ?? ""
+        let url = URLParts("https://\(address.trimmingPrefix("https://"))")
+        guard parts.count == 2, let authority = url.authority, !authority.hasUser, url.tail.isEmpty else {
+            throw ConfigurationError(
+                message: "expected NAME=HOST or NAME=HOST:PORT, with IPv6 in brackets, found \"\(argument)\"")
+        }
+        try Self.check(host: authority.host)
+        let port = authority.port ?? Self.defaultPort
+        guard (1..<Int(UInt16.max)).contains(port) else {
+            throw ConfigurationError(message: "\(argument): expected a port from 1 to \(UInt16.max - 1)")
+        }
+        name = String(parts[0])
+        clientURL = EndpointURL(.https, host: authority.host, port: port)
+        peerURL = EndpointURL(.https, host: authority.host, port: port + 1)
+    }
+
+    /// Accepts an address or a host name to which others can connect.
+    package static func check(host: String) throws(ConfigurationError) {
+        let url = EndpointURL(host: host, port: defaultPort)
+        // A name with only digits and dots is a mistyped address.
+        let isName =
+            host.contains(where: \.isLetter)
+            && host.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "-_.".contains($0)) }
+        guard !url.isUnspecified, url.canBeBound || isName else {
+            throw ConfigurationError(message: "\"\(host)\" is not an address or a host name that others can connect to")
+        }
+    }
+
+    fileprivate var table: String {
+        var lines = ["[[cluster.member]]", "name = \(TOMLText.quoted(name))"]
+        for (key, url) in [("client-urls", clientURL), ("peer-urls", peerURL)] {
+            lines.append("\(key) = [\"\(url)\"]")
+            if !url.canBeBound { lines.append("listen-\(key) = [\"https://0.0.0.0:\(url.port)\"]") }
+        }
+        return lines.joined(separator: "\n")
+    }
+}

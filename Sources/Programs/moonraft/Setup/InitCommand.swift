@@ -1,0 +1,112 @@
+import ArgumentParser
+import FoundationEssentials
+import MoonraftCryptography
+import MoonraftDisk
+import MoonraftSettings
+import MoonraftTOML
+import MoonraftText
+
+struct InitCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "init", abstract: "Write the settings, certificates and keys of a new cluster.",
+        discussion: """
+            The cluster has TLS, an administrator, compaction, encrypted backups and an audit log. Run this command on a \
+            machine that is not a member. It overwrites nothing.
+
+            EXAMPLE:
+              moonraft init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3
+            """)
+
+    private static let tokenBytes = 8
+    private static let usersFile = """
+        # The members keep these users as they are here, so give all of them the same file. Other users, such as those of
+        # "moonctl user add", stay.
+        enabled = true
+
+        [[user]]
+        name = "root"
+        roles = ["root"]
+        # For the console. moonctl uses root's certificate.
+        password-file = "root.password"
+
+        """
+
+    @Argument(
+        help: ArgumentHelp(
+            "Each member as NAME=HOST or NAME=HOST:PORT. Clients use that port, by default 2379, and members the next.",
+            valueName: "member"))
+    var members: [String]
+
+    @Option(
+        help: ArgumentHelp(
+            "s3://BUCKET/PREFIX, or a directory that all members share. By default, each member keeps an archive in "
+                + "\(ClusterPlan.packageBackupDirectory).", valueName: "archive"))
+    var backup: String?
+
+    @Option(help: ArgumentHelp("Each member keeps its data below this directory.", valueName: "directory"))
+    var dataDir = ClusterPlan.packageDataDirectory
+
+    @OptionGroup var place: DirectoryOption
+    @OptionGroup var hosts: HostsOption
+    @OptionGroup var validity: ValidityOption
+
+    func run() throws {
+        let directory = place.directory
+        let plan = try plan()
+        if directory.has(""), try !PosixDisk().list(directory.root).isEmpty {
+            throw ConfigurationError(
+                message: "\(directory.root) is not empty, and nothing is overwritten; name another directory with --dir"
+            )
+        }
+        let backupKey = AgeIdentity()
+        let text = plan.file(
+            token: Hex.encode(Secret.random(Self.tokenBytes)), recipient: AgeRecipient(of: backupKey).text)
+        let loaded = try directory.members(in: text)
+        let warnings = try loaded.flatMap { try ConfigurationReview(of: $0).run() }
+        for warning in Set(warnings).sorted() { warn("warning: \(warning)") }
+
+        let issuer = try Issuer(creatingFor: directory, validFor: validity.validFor.value)
+        var files = issuer.authorityFiles
+        files.append(.init("private/backup.key", backupKey.fileText.utf8))
+        files.append(.init("shared/users.toml", Self.usersFile.utf8))
+        files.append(.init("shared/root.password", "\(Secret.password())\n".utf8))
+        for member in loaded { files += try issuer.files(ofMember: member.configuration, furtherHosts: hosts.names) }
+        files += try issuer.files(ofUser: "root", members: loaded.map(\.configuration))
+        // It comes last, so no member starts from a directory that an interruption has left incomplete.
+        files.append(.init(ClusterDirectory.configurationFile, text.utf8))
+        try directory.create(files)
+        printSummary(plan, directory)
+    }
+
+    private func plan() throws -> ClusterPlan {
+        guard !dataDir.isEmpty, backup != "" else {
+            throw ConfigurationError(message: "--data-dir and --backup must not be empty")
+        }
+        // In the file, a relative path would start somewhere else than on this command line.
+        func absolute(_ path: String) -> String { URL(filePath: path).absoluteURL.standardized.path }
+        var plan = try ClusterPlan(members: members)
+        plan.dataDirectory = absolute(dataDir)
+        plan.sharedArchive = backup.map { PathResolver.resemblesURL($0) ? $0 : absolute($0) }
+        return plan
+    }
+
+    private func printSummary(_ plan: ClusterPlan, _ directory: ClusterDirectory) {
+        print(
+            """
+            Wrote the files of \(counted(plan.members.count, "member")) to \(directory.root).
+
+            1. Copy moonraft.toml, shared/ and the member's own folder to /etc/moonraft on each machine. The user that
+               runs the member must own them.
+            2. Put MOONRAFT_MEMBER=NAME into /etc/default/moonraft, and restart the service. Without the service:
+                 moonraft --config moonraft.toml --member NAME
+            3. Connect as root:
+                 moonctl context import \(ShellWord.quoted(directory.path("users/root/context.toml")))
+                 moonctl --context \(ShellWord.quoted(directory.name)) doctor
+
+            Give private/ to no member, and keep a copy in a safe place. No backup can be read without it.
+            """)
+        if plan.sharedArchive == nil {
+            print("The backups stay on the members' machines. See [backup] in moonraft.toml for a bucket.")
+        }
+    }
+}

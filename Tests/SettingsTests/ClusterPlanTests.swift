@@ -1,0 +1,48 @@
+// The file that `moonraft init` writes loads without a warning, and a wrong member is rejected before there is a file.
+
+import MoonraftTOML
+import Testing
+
+@testable import MoonraftSettings
+
+@Suite struct ClusterPlanTests {
+    private func member(_ name: String, of plan: ClusterPlan) throws -> NodeConfiguration {
+        let loaded = try load(plan.file(token: "t", recipient: "age1"), ["--member", name])
+        #expect(loaded.warnings.isEmpty)
+        return loaded.configuration
+    }
+
+    @Test func aMemberListensOnItsAddressOrForAHostNameEverywhere() throws {
+        let plan = try ClusterPlan(members: ["a=10.0.0.1", "b=[fd00::2]:4000", "c=c.example"])
+        let members = try ["a", "b", "c"].map { try member($0, of: plan) }
+        #expect(
+            members.flatMap(\.peers.listen).map(\.description)
+                == ["https://10.0.0.1:2380", "https://[fd00::2]:4001", "https://0.0.0.0:2380"])
+        #expect(members[2].clients.advertise.map(\.description) == ["https://c.example:2379"])
+    }
+
+    @Test func nothingIsOpenAndHistoryIsCompacted() throws {
+        let settings = try member("a", of: ClusterPlan(members: ["a=10.0.0.1"]))
+        #expect(settings.exposedClientURLs.isEmpty && settings.exposedPeerURLs.isEmpty)
+        #expect(settings.compaction.automatic == .periodic(.seconds(3600)))
+        #expect(settings.member.dataDirectory == "/var/lib/moonraft/a")
+    }
+
+    @Test func eachMemberKeepsAWholeArchiveUnlessTheyShareOne() throws {
+        var plan = try ClusterPlan(members: ["a=10.0.0.1"])
+        #expect(try member("a", of: plan).backup.everyMember)
+        plan.sharedArchive = "s3://bucket/prefix"
+        let backup = try member("a", of: plan).backup
+        #expect(backup.directory == "s3://bucket/prefix" && !backup.everyMember)
+    }
+
+    @Test(arguments: [
+        "a", "a=", "=h", "a=0.0.0.0", "a=10.0.0.256", "a=h:0", "a=h:65535", "a=http://h:1", "a=h/path", "a=h,b=i",
+        "a=fd00::1", "a=h a=i", "a=h b=h", "a=h:1 b=h:2",
+    ])
+    func wrongMembersAreRejected(arguments: String) {
+        #expect(throws: ConfigurationError.self) {
+            try ClusterPlan(members: arguments.split(separator: " ").map(String.init))
+        }
+    }
+}

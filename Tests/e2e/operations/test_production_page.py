@@ -1,0 +1,85 @@
+"""The commands of docs/getting-started/production.md lead from the package to a secure cluster with a verified backup."""
+
+import contextlib
+import json
+import re
+import socket
+import ssl
+
+import pytest
+
+from harness import ROOT, eventually
+from machines import NETWORK, Machines
+
+pytestmark = pytest.mark.moonraft
+
+PAGE = (ROOT / "docs/getting-started/production.md").read_text()
+AS_BROWSER = ("curl --silent --show-error --fail --cacert production/users/root/ca.crt --cert-type P12 "
+              "--cert production/users/root/browser.p12:$(cat production/users/root/browser.password) ")
+
+
+@pytest.fixture(scope="module")
+def machines(tmp_path_factory):
+    """After all commands of the page. `said` is their output."""
+    with contextlib.closing(Machines(tmp_path_factory.mktemp("production"), count=4)) as made:
+        made.said = "".join(made.shell(block).stdout for block in re.findall(r"```sh\n(.*?)```", PAGE, re.S))
+        yield made
+
+
+def test_the_backup_is_verified_and_doctor_has_no_finding(machines):
+    assert "archive: ok" in machines.said
+    assert "No findings" in machines.said
+
+
+def test_the_backup_needs_a_key_that_no_member_has(machines):
+    assert "--identity" in machines.shell("moonraft backup verify archive", check=False).stderr
+    secrets = [path.read_bytes() for path in (machines.home / "production/private").iterdir()]
+    copied = [path.read_bytes() for path in machines.root(1).glob("etc/**/*") if path.is_file()]
+    assert len(secrets) == 3 and copied and not set(secrets) & set(copied)
+
+
+def test_a_shared_file_names_the_archive_without_a_member(machines):
+    machines.shell("sed 's#/var/backups/moonraft#../archive#' production/moonraft.toml > production/copy.toml\n"
+                   "moonraft backup verify --config production/copy.toml --identity production/private/backup.key")
+
+
+def test_the_application_has_only_its_prefix_and_is_audited(machines):
+    machines.shell("moonctl context import production/users/app/context.toml; cd /; moonctl --context app@production put /app/a 1")
+    assert "permission denied" in machines.shell("moonctl --context app@production get hello", check=False).stderr
+    eventually(lambda: "/app/a" in machines.shell("moonctl audit --by app").stdout)
+
+
+@pytest.mark.parametrize("pair, is_accepted", [("users/app/client", True), ("n1/server", False), ("n1/peer", False), ("", False)])
+def test_only_the_certificate_of_a_user_opens_the_client_port(machines, pair, is_accepted):
+    flags = pair and f"--cert production/{pair}.crt --key production/{pair}.key"
+    done = machines.shell(f"curl --fail --cacert production/shared/client-ca.crt {flags} https://10.0.0.1:2379/metrics", check=False)
+    assert (done.returncode == 0) == is_accepted
+
+
+def test_the_administrator_signs_in_to_the_console(machines):
+    assert "<html" in machines.shell(AS_BROWSER + "https://10.0.0.1:2379/console/").stdout
+    login = json.dumps({"name": "root", "password": (machines.home / "production/shared/root.password").read_text().strip()})
+    token = json.loads(machines.shell(AS_BROWSER + f"https://10.0.0.1:2379/v3/auth/authenticate -d '{login}'").stdout)["token"]
+    users = machines.shell(AS_BROWSER + f"https://10.0.0.1:2379/v3/auth/user/list -H 'Authorization: {token}' -d '{{}}'")
+    assert json.loads(users.stdout)["users"] == ["app", "root"]
+
+
+def test_a_running_member_shows_its_renewed_certificate(machines):
+    files = machines.home / "production"
+    context = ssl.create_default_context(cafile=files / "users/root/ca.crt")
+    context.load_cert_chain(files / "users/root/client.crt", files / "users/root/client.key")
+    with context.wrap_socket(socket.create_connection((NETWORK + "2", 2379)), server_hostname=NETWORK + "2") as connection:
+        assert connection.getpeercert(binary_form=True) == ssl.PEM_cert_to_DER_cert((files / "n2/server.crt").read_text())
+
+
+def test_a_fourth_member_joins(machines):
+    with open(machines.home / "production/moonraft.toml", "a") as file:
+        file.write(f'[[cluster.member]]\nname = "n4"\nclient-urls = ["https://{NETWORK}4:2379"]\npeer-urls = ["https://{NETWORK}4:2380"]\n')
+    eventually(lambda: machines.shell("moonctl member add n4 --learner --peer-urls https://10.0.0.4:2380", check=False).returncode == 0)
+    machines.shell("""
+        moonraft cert member n4
+        scp -r production/moonraft.toml production/shared production/n4 root@10.0.0.4:/etc/moonraft/
+        ssh root@10.0.0.4 "echo MOONRAFT_MEMBER=n4 MOONRAFT_CLUSTER_INITIAL_STATE=existing > /etc/default/moonraft"
+        ssh root@10.0.0.4 systemctl restart moonraft""")
+    read = "moonctl --context production --endpoints https://10.0.0.4:2379 get hello --consistency s"
+    eventually(lambda: "world" in machines.shell(read, check=False).stdout, timeout=60)
