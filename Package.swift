@@ -251,7 +251,7 @@ let package = Package(
             name: "MoonraftAPIOptions",
             dependencies: [
                 "MoonraftAdminWire", "MoonraftDiagnosis", "MoonraftMetrics", "MoonraftPeering", "MoonraftRPC",
-                "MoonraftStateMachine", "MoonraftThreads", "MoonraftTracing", nio,
+                "MoonraftStateMachine", "MoonraftTracing", nio,
             ],
             path: "Sources/Server/APIOptions"),
         .target(
@@ -267,7 +267,7 @@ let package = Package(
             name: "MoonraftDiagnosis",
             dependencies: [
                 "MoonraftAdminWire", "MoonraftBase", "MoonraftMetrics", "MoonraftProgress", "MoonraftRPC",
-                "MoonraftReplica", "MoonraftText", deque,
+                "MoonraftRaftCore", "MoonraftReplica", "MoonraftText", deque,
             ],
             path: "Sources/Server/Diagnosis",
             swiftSettings: coldPathSettings),
@@ -400,7 +400,7 @@ let package = Package(
             name: "MoonraftDiagnosisTests",
             dependencies: [
                 "MoonraftAdminWire", "MoonraftBase", "MoonraftDiagnosis", "MoonraftMetrics", "MoonraftRPC",
-                "MoonraftWire",
+                "MoonraftReplica", "MoonraftWire",
             ],
             path: "Tests/DiagnosisTests"),
         .testTarget(

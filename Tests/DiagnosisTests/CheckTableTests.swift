@@ -22,7 +22,7 @@ import Testing
     @Test func everyCheckHasItsOwnNameAnAlertAndASectionInTheRunbook() throws {
         let checks = Topic.all.flatMap(\.checks)
         #expect(Set(checks.map(\.name)).count == checks.count)
-        #expect(checks.filter(\.alerts.isEmpty).map(\.name) == [])
+        #expect(checks.filter(\.alerts.isEmpty).map(\.name) == ["client-url-fails"], "only a client can see that")
         let headings = try text(Topic.runbook).split(separator: "\n").filter { $0.hasPrefix("## ") }
         #expect(Set(headings.map { String($0.dropFirst(3)) }) == Set(Topic.all.map(\.title)))
     }

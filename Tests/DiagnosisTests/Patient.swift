@@ -7,10 +7,9 @@ import MoonraftMetrics
 
 /// A member whose metrics and load a test makes up.
 struct Patient {
-    private(set) var record = MemberRecord(annotations: AnnotationLog(startedAt: 0))
+    private(set) var record = MemberRecord(annotations: AnnotationLog())
     var gauges = ["etcd_server_has_leader": 1.0]
     var isAudited = false
-    var peerClockOffset: Double?
     var sample = MemberSample()
     private(set) var seconds: Int64 = 1_000_000
 
@@ -21,10 +20,6 @@ struct Patient {
             seconds += 2
             sample.metrics = Exposition.snapshot { out in
                 for (name, value) in gauges { out.single(name, .gauge, "", value) }
-                if let peerClockOffset {
-                    out.sample("etcd_network_active_peers", labels: [("Remote", "b1")], 1)
-                    out.sample("moonraft_peer_clock_offset_seconds", labels: [("To", "b1")], peerClockOffset)
-                }
                 if isAudited { out.sample("moonraft_plugin_calls_total", labels: [("hook", "audit")], 1) }
             }
             record.add(sample, at: Instant.distantPast + .seconds(seconds), time: seconds)

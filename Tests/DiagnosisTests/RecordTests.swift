@@ -18,14 +18,6 @@ import Testing
         #expect(points.first?.time == 7260)
     }
 
-    @Test(arguments: [(1.0, false), (-1, false), (1.1, true), (-600, true)])
-    func clocksMayDifferByOneSecond(offset: Double, isFound: Bool) {
-        var patient = Patient()
-        patient.peerClockOffset = offset
-        patient.run(seconds: 10)
-        #expect(patient.failing == (isFound ? ["clocks-differ"] : []))
-    }
-
     @Test func mergedPointsKeepThePeakOfTheLatency() {
         var timeSeries = StatisticsTimeSeries()
         for time in stride(from: Int64(10), through: 60, by: 10) {

@@ -7,7 +7,7 @@ import Testing
     private func hash(withToken token: String) -> UInt32 {
         var configuration = NodeConfiguration()
         configuration.auth.token = token
-        return DiagnosisOptions(configuration, annotations: AnnotationLog(startedAt: 0), members: { [] }).settingsHash
+        return DiagnosisOptions(configuration, annotations: AnnotationLog(), members: { [] }).settingsHash
     }
 
     @Test func membersDifferIfTheirTokensHaveAnotherMethodOrLifetime() {

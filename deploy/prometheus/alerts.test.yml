@@ -67,27 +67,33 @@ tests:
   - name: The leader is too busy
     interval: 1m
     input_series:
-      - {series: 'etcd_server_leader_changes_seen_total{job="moonraft",instance="a:2379"}', values: '0+1x300'}
-      - {series: 'etcd_server_heartbeat_send_failures_total{job="moonraft",instance="a:2379"}', values: '0+10x300'}
+      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="leader-changes"}', values: '1x300'}
+      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="heartbeats-late"}', values: '1x300'}
+      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="member-paused"}', values: '1x300'}
+      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="network-slow"}', values: '1x300'}
       - {series: 'moonraft_follower_lag_seconds{job="moonraft",instance="a:2379",To="b1"}', values: '90x300'}
-      - {series: 'etcd_network_peer_round_trip_time_seconds_bucket{job="moonraft",instance="a:2379",To="b1",le="0.064"}', values: '0+50x300'}
-      - {series: 'etcd_network_peer_round_trip_time_seconds_bucket{job="moonraft",instance="a:2379",To="b1",le="1.024"}', values: '0+100x300'}
-      - {series: 'etcd_network_peer_round_trip_time_seconds_bucket{job="moonraft",instance="a:2379",To="b1",le="+Inf"}', values: '0+100x300'}
     alert_rule_test:
       - eval_time: 20m
         alertname: MoonraftLeaderChanges
         exp_alerts:
-          - exp_labels: {job: "moonraft", severity: "warning"}
+          - exp_labels: {check: "leader-changes", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
               runbook_url: docs/operating/runbook.md#the-leader-changes-often
-              summary: "The leader changed 15 times in 15 minutes."
+              summary: "a:2379 keeps losing its leadership."
       - eval_time: 20m
         alertname: MoonraftHeartbeatsLate
         exp_alerts:
-          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
+          - exp_labels: {check: "heartbeats-late", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
               runbook_url: docs/operating/runbook.md#the-leader-changes-often
               summary: "a:2379 leads, but is too busy to send heartbeats on time."
+      - eval_time: 20m
+        alertname: MoonraftMemberPaused
+        exp_alerts:
+          - exp_labels: {check: "member-paused", instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#the-leader-changes-often
+              summary: "a:2379 keeps pausing for longer than an election timeout."
       - eval_time: 20m
         alertname: MoonraftFollowerBehind
         exp_alerts:
@@ -98,10 +104,33 @@ tests:
       - eval_time: 20m
         alertname: MoonraftPeersSlow
         exp_alerts:
-          - exp_labels: {To: "b1", instance: "a:2379", job: "moonraft", severity: "warning"}
+          - exp_labels: {check: "network-slow", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
               runbook_url: docs/operating/runbook.md#the-network-is-slow
-              summary: "a:2379 needs 1.005s to reach member b1."
+              summary: "The network between a:2379 and another member is slow."
+
+  - name: A member has crashed and cannot reach another one, which later goes down
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="member-crashed"}', values: '1x300'}
+      - {series: 'etcd_network_active_peers{job="moonraft",instance="a:2379",Remote="b1"}', values: '0x300'}
+      - {series: 'up{job="moonraft",instance="b:2379"}', values: '1x30 0x30'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: MoonraftMemberCrashed
+        exp_alerts:
+          - exp_labels: {check: "member-crashed", instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#a-member-has-crashed
+              summary: "a:2379 has restarted after a crash."
+      - eval_time: 20m
+        alertname: MoonraftLinkBroken
+        exp_alerts:
+          - exp_labels: {Remote: "b1", instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#a-running-member-cannot-be-reached
+              summary: "a:2379 cannot reach member b1."
+      - {eval_time: 40m, alertname: MoonraftLinkBroken, exp_alerts: []}
 
   - name: A clock is behind
     interval: 1m
@@ -361,7 +390,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#members-have-different-plugins
+              runbook_url: docs/operating/runbook.md#members-have-different-files
               summary: "a:2379 has other plugins than another member."
 
   - name: The audit disk stalls, then records are lost

@@ -40,9 +40,43 @@ package nonisolated struct Moonraftpb_DiagnoseRequest: Sendable {
   /// For a bug report: adds all settings and metrics of each member, and leaves out the names of keys.
   package var bundle: Bool = false
 
+  /// Asks only for the report of this member. The response has only `header`, `time`, `session` and `own_report`.
+  package var ownReport: Bool = false
+
+  /// What the caller has found at the client URLs of the members. It affects only this response.
+  package var probes: [Moonraftpb_ClientProbe] = []
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
+}
+
+/// An attempt to use a member as a client does.
+package nonisolated struct Moonraftpb_ClientProbe: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var id: UInt64 = 0
+
+  /// Why none of its client URLs works; empty if one does.
+  package var problem: String = String()
+
+  /// It is used if the member that responds gets no report from this one.
+  package var report: Moonraftpb_DiagnosisReport {
+    get {_report ?? Moonraftpb_DiagnosisReport()}
+    set {_report = newValue}
+  }
+  /// Returns true if `report` has been explicitly set.
+  package var hasReport: Bool {self._report != nil}
+  /// Clears the value of `report`. Subsequent reads from it will return its default value.
+  package mutating func clearReport() {self._report = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _report: Moonraftpb_DiagnosisReport? = nil
 }
 
 package nonisolated struct Moonraftpb_EmergencyDiagnoseRequest: Sendable {
@@ -73,48 +107,75 @@ package nonisolated struct Moonraftpb_EmergencyDiagnoseRequest: Sendable {
   fileprivate var _request: Moonraftpb_DiagnoseRequest? = nil
 }
 
-package nonisolated struct Moonraftpb_DiagnoseResponse: Sendable {
+package nonisolated struct Moonraftpb_DiagnoseResponse: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   package var header: MoonraftWire.Etcdserverpb_ResponseHeader {
-    get {_header ?? MoonraftWire.Etcdserverpb_ResponseHeader()}
-    set {_header = newValue}
+    get {_storage._header ?? MoonraftWire.Etcdserverpb_ResponseHeader()}
+    set {_uniqueStorage()._header = newValue}
   }
   /// Returns true if `header` has been explicitly set.
-  package var hasHeader: Bool {self._header != nil}
+  package var hasHeader: Bool {_storage._header != nil}
   /// Clears the value of `header`. Subsequent reads from it will return its default value.
-  package mutating func clearHeader() {self._header = nil}
+  package mutating func clearHeader() {_uniqueStorage()._header = nil}
 
   /// The clock of the member that responds, in seconds since 1970.
-  package var time: Int64 = 0
+  package var time: Int64 {
+    get {_storage._time}
+    set {_uniqueStorage()._time = newValue}
+  }
 
   /// The most severe first. Empty for a healthy cluster.
-  package var findings: [Moonraftpb_Finding] = []
+  package var findings: [Moonraftpb_Finding] {
+    get {_storage._findings}
+    set {_uniqueStorage()._findings = newValue}
+  }
 
   /// All members, by name, whether they respond or not.
-  package var members: [Moonraftpb_MemberDiagnosis] = []
+  package var members: [Moonraftpb_MemberDiagnosis] {
+    get {_storage._members}
+    set {_uniqueStorage()._members = newValue}
+  }
 
   /// The sum of the members that respond.
   package var observations: Moonraftpb_Observations {
-    get {_observations ?? Moonraftpb_Observations()}
-    set {_observations = newValue}
+    get {_storage._observations ?? Moonraftpb_Observations()}
+    set {_uniqueStorage()._observations = newValue}
   }
   /// Returns true if `observations` has been explicitly set.
-  package var hasObservations: Bool {self._observations != nil}
+  package var hasObservations: Bool {_storage._observations != nil}
   /// Clears the value of `observations`. Subsequent reads from it will return its default value.
-  package mutating func clearObservations() {self._observations = nil}
+  package mutating func clearObservations() {_uniqueStorage()._observations = nil}
 
   /// Only from EmergencyDiagnose. It is valid for that call on this member.
-  package var session: String = String()
+  package var session: String {
+    get {_storage._session}
+    set {_uniqueStorage()._session = newValue}
+  }
+
+  /// Sentences about what is worth knowing, but is no fault.
+  package var notes: [String] {
+    get {_storage._notes}
+    set {_uniqueStorage()._notes = newValue}
+  }
+
+  /// Without observations and keys.
+  package var ownReport: Moonraftpb_DiagnosisReport {
+    get {_storage._ownReport ?? Moonraftpb_DiagnosisReport()}
+    set {_uniqueStorage()._ownReport = newValue}
+  }
+  /// Returns true if `ownReport` has been explicitly set.
+  package var hasOwnReport: Bool {_storage._ownReport != nil}
+  /// Clears the value of `ownReport`. Subsequent reads from it will return its default value.
+  package mutating func clearOwnReport() {_uniqueStorage()._ownReport = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _header: MoonraftWire.Etcdserverpb_ResponseHeader? = nil
-  fileprivate var _observations: Moonraftpb_Observations? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 /// What a check has found.
@@ -285,11 +346,102 @@ package nonisolated struct Moonraftpb_MemberDiagnosis: @unchecked Sendable {
     set {_uniqueStorage()._gauges = newValue}
   }
 
+  package var clientUrls: [String] {
+    get {_storage._clientUrls}
+    set {_uniqueStorage()._clientUrls = newValue}
+  }
+
+  /// The problem of the caller's ClientProbe; absent without a probe.
+  package var clientProblem: String {
+    get {_storage._clientProblem ?? String()}
+    set {_uniqueStorage()._clientProblem = newValue}
+  }
+  /// Returns true if `clientProblem` has been explicitly set.
+  package var hasClientProblem: Bool {_storage._clientProblem != nil}
+  /// Clears the value of `clientProblem`. Subsequent reads from it will return its default value.
+  package mutating func clearClientProblem() {_uniqueStorage()._clientProblem = nil}
+
+  /// Its connections to the other members.
+  package var links: [Moonraftpb_Link] {
+    get {_storage._links}
+    set {_uniqueStorage()._links = newValue}
+  }
+
+  /// By subject, such as "The file of users". Empty for release 0.6, and among the `members` of a response.
+  package var fingerprints: Dictionary<String,Moonraftpb_Fingerprint> {
+    get {_storage._fingerprints}
+    set {_uniqueStorage()._fingerprints = newValue}
+  }
+
+  package var notes: [String] {
+    get {_storage._notes}
+    set {_uniqueStorage()._notes = newValue}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+/// The connection on which a member sends to another one. Its times do not depend on wall clocks.
+package nonisolated struct Moonraftpb_Link: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var to: UInt64 = 0
+
+  package var connected: Bool = false
+
+  /// For how long it has been connected, or not.
+  package var seconds: Double = 0
+
+  /// Why the last connection or attempt has ended.
+  package var problem: String = String()
+
+  /// The ages of the last few losses.
+  package var lossSeconds: [Double] = []
+
+  /// The time since the other member has announced a shutdown. Absent once it has been lost again after that.
+  package var shutdownSeconds: Double {
+    get {_shutdownSeconds ?? 0}
+    set {_shutdownSeconds = newValue}
+  }
+  /// Returns true if `shutdownSeconds` has been explicitly set.
+  package var hasShutdownSeconds: Bool {self._shutdownSeconds != nil}
+  /// Clears the value of `shutdownSeconds`. Subsequent reads from it will return its default value.
+  package mutating func clearShutdownSeconds() {self._shutdownSeconds = nil}
+
+  /// How far the other member's clock is at least ahead.
+  package var clockOffsetSeconds: Double = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _shutdownSeconds: Double? = nil
+}
+
+/// Stands for something that each member reads from its own files, and that should be the same on all.
+package nonisolated struct Moonraftpb_Fingerprint: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// For people; it may be empty.
+  package var label: String = String()
+
+  /// By aspect, such as "roles". The digest of a secret has 16 bits.
+  package var digests: Dictionary<String,String> = [:]
+
+  /// The member cannot use the file.
+  package var isInvalid: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
 }
 
 /// The main figures of a member in a period.
@@ -555,13 +707,40 @@ package nonisolated struct Moonraftpb_Mark: Sendable {
   /// Seconds since 1970.
   package var time: Int64 = 0
 
-  /// start, election, repair, activation, compaction, backup, alarm or membership
+  /// start, stop, election, pause, link, repair, activation, compaction, backup, alarm or membership
   package var kind: String = String()
 
   package var text: String = String()
 
   /// The members that have reported it.
   package var members: [String] = []
+
+  /// The cause, if this member has crashed, has paused, or has lost its leadership without a plan.
+  package var fault: String = String()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+/// The file DATA/member/events.
+package nonisolated struct Moonraftpb_SavedEvents: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var marks: [Moonraftpb_Mark] = []
+
+  /// Whether the process has finished an orderly shutdown.
+  package var isShutDown: Bool = false
+
+  /// The error with which it has ended itself.
+  package var failure: String = String()
+
+  /// The kernel's id of this boot, and the processes that it has killed since then for lack of memory.
+  package var bootID: String = String()
+
+  package var oomKills: UInt64 = 0
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -608,7 +787,7 @@ fileprivate nonisolated let _protobuf_package = "moonraftpb"
 
 nonisolated extension Moonraftpb_DiagnoseRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".DiagnoseRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}history_seconds\0\u{1}bundle\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}history_seconds\0\u{1}bundle\0\u{4}&own_report\0\u{1}probes\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -618,6 +797,8 @@ nonisolated extension Moonraftpb_DiagnoseRequest: SwiftProtobuf.Message, SwiftPr
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularUInt32Field(value: &self.historySeconds) }()
       case 2: try { try decoder.decodeSingularBoolField(value: &self.bundle) }()
+      case 40: try { try decoder.decodeSingularBoolField(value: &self.ownReport) }()
+      case 41: try { try decoder.decodeRepeatedMessageField(value: &self.probes) }()
       default: break
       }
     }
@@ -630,12 +811,64 @@ nonisolated extension Moonraftpb_DiagnoseRequest: SwiftProtobuf.Message, SwiftPr
     if self.bundle != false {
       try visitor.visitSingularBoolField(value: self.bundle, fieldNumber: 2)
     }
+    if self.ownReport != false {
+      try visitor.visitSingularBoolField(value: self.ownReport, fieldNumber: 40)
+    }
+    if !self.probes.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.probes, fieldNumber: 41)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Moonraftpb_DiagnoseRequest, rhs: Moonraftpb_DiagnoseRequest) -> Bool {
     if lhs.historySeconds != rhs.historySeconds {return false}
     if lhs.bundle != rhs.bundle {return false}
+    if lhs.ownReport != rhs.ownReport {return false}
+    if lhs.probes != rhs.probes {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Moonraftpb_ClientProbe: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ClientProbe"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}ID\0\u{1}problem\0\u{1}report\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.id) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.problem) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._report) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if self.id != 0 {
+      try visitor.visitSingularUInt64Field(value: self.id, fieldNumber: 1)
+    }
+    if !self.problem.isEmpty {
+      try visitor.visitSingularStringField(value: self.problem, fieldNumber: 2)
+    }
+    try { if let v = self._report {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Moonraftpb_ClientProbe, rhs: Moonraftpb_ClientProbe) -> Bool {
+    if lhs.id != rhs.id {return false}
+    if lhs.problem != rhs.problem {return false}
+    if lhs._report != rhs._report {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -692,58 +925,118 @@ nonisolated extension Moonraftpb_EmergencyDiagnoseRequest: SwiftProtobuf.Message
 
 nonisolated extension Moonraftpb_DiagnoseResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".DiagnoseResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}time\0\u{1}findings\0\u{1}members\0\u{1}observations\0\u{1}session\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}time\0\u{1}findings\0\u{1}members\0\u{1}observations\0\u{1}session\0\u{2}\"notes\0\u{3}own_report\0")
+
+  fileprivate class _StorageClass {
+    var _header: MoonraftWire.Etcdserverpb_ResponseHeader? = nil
+    var _time: Int64 = 0
+    var _findings: [Moonraftpb_Finding] = []
+    var _members: [Moonraftpb_MemberDiagnosis] = []
+    var _observations: Moonraftpb_Observations? = nil
+    var _session: String = String()
+    var _notes: [String] = []
+    var _ownReport: Moonraftpb_DiagnosisReport? = nil
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _header = source._header
+      _time = source._time
+      _findings = source._findings
+      _members = source._members
+      _observations = source._observations
+      _session = source._session
+      _notes = source._notes
+      _ownReport = source._ownReport
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularMessageField(value: &self._header) }()
-      case 2: try { try decoder.decodeSingularInt64Field(value: &self.time) }()
-      case 3: try { try decoder.decodeRepeatedMessageField(value: &self.findings) }()
-      case 4: try { try decoder.decodeRepeatedMessageField(value: &self.members) }()
-      case 5: try { try decoder.decodeSingularMessageField(value: &self._observations) }()
-      case 6: try { try decoder.decodeSingularStringField(value: &self.session) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularMessageField(value: &_storage._header) }()
+        case 2: try { try decoder.decodeSingularInt64Field(value: &_storage._time) }()
+        case 3: try { try decoder.decodeRepeatedMessageField(value: &_storage._findings) }()
+        case 4: try { try decoder.decodeRepeatedMessageField(value: &_storage._members) }()
+        case 5: try { try decoder.decodeSingularMessageField(value: &_storage._observations) }()
+        case 6: try { try decoder.decodeSingularStringField(value: &_storage._session) }()
+        case 40: try { try decoder.decodeRepeatedStringField(value: &_storage._notes) }()
+        case 41: try { try decoder.decodeSingularMessageField(value: &_storage._ownReport) }()
+        default: break
+        }
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._header {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-    } }()
-    if self.time != 0 {
-      try visitor.visitSingularInt64Field(value: self.time, fieldNumber: 2)
-    }
-    if !self.findings.isEmpty {
-      try visitor.visitRepeatedMessageField(value: self.findings, fieldNumber: 3)
-    }
-    if !self.members.isEmpty {
-      try visitor.visitRepeatedMessageField(value: self.members, fieldNumber: 4)
-    }
-    try { if let v = self._observations {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
-    } }()
-    if !self.session.isEmpty {
-      try visitor.visitSingularStringField(value: self.session, fieldNumber: 6)
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      try { if let v = _storage._header {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+      } }()
+      if _storage._time != 0 {
+        try visitor.visitSingularInt64Field(value: _storage._time, fieldNumber: 2)
+      }
+      if !_storage._findings.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._findings, fieldNumber: 3)
+      }
+      if !_storage._members.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._members, fieldNumber: 4)
+      }
+      try { if let v = _storage._observations {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
+      } }()
+      if !_storage._session.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._session, fieldNumber: 6)
+      }
+      if !_storage._notes.isEmpty {
+        try visitor.visitRepeatedStringField(value: _storage._notes, fieldNumber: 40)
+      }
+      try { if let v = _storage._ownReport {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 41)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Moonraftpb_DiagnoseResponse, rhs: Moonraftpb_DiagnoseResponse) -> Bool {
-    if lhs._header != rhs._header {return false}
-    if lhs.time != rhs.time {return false}
-    if lhs.findings != rhs.findings {return false}
-    if lhs.members != rhs.members {return false}
-    if lhs._observations != rhs._observations {return false}
-    if lhs.session != rhs.session {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._header != rhs_storage._header {return false}
+        if _storage._time != rhs_storage._time {return false}
+        if _storage._findings != rhs_storage._findings {return false}
+        if _storage._members != rhs_storage._members {return false}
+        if _storage._observations != rhs_storage._observations {return false}
+        if _storage._session != rhs_storage._session {return false}
+        if _storage._notes != rhs_storage._notes {return false}
+        if _storage._ownReport != rhs_storage._ownReport {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -820,7 +1113,7 @@ nonisolated extension Moonraftpb_Finding.Severity: SwiftProtobuf._ProtoNameProvi
 
 nonisolated extension Moonraftpb_MemberDiagnosis: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MemberDiagnosis"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}ID\0\u{1}name\0\u{3}is_learner\0\u{1}problem\0\u{1}responds\0\u{1}version\0\u{1}state\0\u{1}figures\0\u{1}history\0\u{3}history_step_seconds\0\u{1}settings\0\u{1}metrics\0\u{3}uptime_seconds\0\u{1}gauges\0\u{4}$own_setting_keys\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}ID\0\u{1}name\0\u{3}is_learner\0\u{1}problem\0\u{1}responds\0\u{1}version\0\u{1}state\0\u{1}figures\0\u{1}history\0\u{3}history_step_seconds\0\u{1}settings\0\u{1}metrics\0\u{3}uptime_seconds\0\u{1}gauges\0\u{4}\u{1a}client_urls\0\u{3}client_problem\0\u{1}links\0\u{1}fingerprints\0\u{1}notes\0\u{4}\u{6}own_setting_keys\0")
 
   fileprivate class _StorageClass {
     var _id: UInt64 = 0
@@ -838,6 +1131,11 @@ nonisolated extension Moonraftpb_MemberDiagnosis: SwiftProtobuf.Message, SwiftPr
     var _metrics: String = String()
     var _uptimeSeconds: Double = 0
     var _gauges: Dictionary<String,Double> = [:]
+    var _clientUrls: [String] = []
+    var _clientProblem: String? = nil
+    var _links: [Moonraftpb_Link] = []
+    var _fingerprints: Dictionary<String,Moonraftpb_Fingerprint> = [:]
+    var _notes: [String] = []
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -863,6 +1161,11 @@ nonisolated extension Moonraftpb_MemberDiagnosis: SwiftProtobuf.Message, SwiftPr
       _metrics = source._metrics
       _uptimeSeconds = source._uptimeSeconds
       _gauges = source._gauges
+      _clientUrls = source._clientUrls
+      _clientProblem = source._clientProblem
+      _links = source._links
+      _fingerprints = source._fingerprints
+      _notes = source._notes
     }
   }
 
@@ -895,6 +1198,11 @@ nonisolated extension Moonraftpb_MemberDiagnosis: SwiftProtobuf.Message, SwiftPr
         case 12: try { try decoder.decodeSingularStringField(value: &_storage._metrics) }()
         case 13: try { try decoder.decodeSingularDoubleField(value: &_storage._uptimeSeconds) }()
         case 14: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufDouble>.self, value: &_storage._gauges) }()
+        case 40: try { try decoder.decodeRepeatedStringField(value: &_storage._clientUrls) }()
+        case 41: try { try decoder.decodeSingularStringField(value: &_storage._clientProblem) }()
+        case 42: try { try decoder.decodeRepeatedMessageField(value: &_storage._links) }()
+        case 43: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMessageMap<SwiftProtobuf.ProtobufString,Moonraftpb_Fingerprint>.self, value: &_storage._fingerprints) }()
+        case 44: try { try decoder.decodeRepeatedStringField(value: &_storage._notes) }()
         case 50: try { try decoder.decodeRepeatedStringField(value: &_storage._ownSettingKeys) }()
         default: break
         }
@@ -950,6 +1258,21 @@ nonisolated extension Moonraftpb_MemberDiagnosis: SwiftProtobuf.Message, SwiftPr
       if !_storage._gauges.isEmpty {
         try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufDouble>.self, value: _storage._gauges, fieldNumber: 14)
       }
+      if !_storage._clientUrls.isEmpty {
+        try visitor.visitRepeatedStringField(value: _storage._clientUrls, fieldNumber: 40)
+      }
+      try { if let v = _storage._clientProblem {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 41)
+      } }()
+      if !_storage._links.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._links, fieldNumber: 42)
+      }
+      if !_storage._fingerprints.isEmpty {
+        try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMessageMap<SwiftProtobuf.ProtobufString,Moonraftpb_Fingerprint>.self, value: _storage._fingerprints, fieldNumber: 43)
+      }
+      if !_storage._notes.isEmpty {
+        try visitor.visitRepeatedStringField(value: _storage._notes, fieldNumber: 44)
+      }
       if !_storage._ownSettingKeys.isEmpty {
         try visitor.visitRepeatedStringField(value: _storage._ownSettingKeys, fieldNumber: 50)
       }
@@ -977,10 +1300,119 @@ nonisolated extension Moonraftpb_MemberDiagnosis: SwiftProtobuf.Message, SwiftPr
         if _storage._metrics != rhs_storage._metrics {return false}
         if _storage._uptimeSeconds != rhs_storage._uptimeSeconds {return false}
         if _storage._gauges != rhs_storage._gauges {return false}
+        if _storage._clientUrls != rhs_storage._clientUrls {return false}
+        if _storage._clientProblem != rhs_storage._clientProblem {return false}
+        if _storage._links != rhs_storage._links {return false}
+        if _storage._fingerprints != rhs_storage._fingerprints {return false}
+        if _storage._notes != rhs_storage._notes {return false}
         return true
       }
       if !storagesAreEqual {return false}
     }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Moonraftpb_Link: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".Link"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}to\0\u{1}connected\0\u{1}seconds\0\u{1}problem\0\u{3}loss_seconds\0\u{3}shutdown_seconds\0\u{3}clock_offset_seconds\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.to) }()
+      case 2: try { try decoder.decodeSingularBoolField(value: &self.connected) }()
+      case 3: try { try decoder.decodeSingularDoubleField(value: &self.seconds) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.problem) }()
+      case 5: try { try decoder.decodeRepeatedDoubleField(value: &self.lossSeconds) }()
+      case 6: try { try decoder.decodeSingularDoubleField(value: &self._shutdownSeconds) }()
+      case 7: try { try decoder.decodeSingularDoubleField(value: &self.clockOffsetSeconds) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if self.to != 0 {
+      try visitor.visitSingularUInt64Field(value: self.to, fieldNumber: 1)
+    }
+    if self.connected != false {
+      try visitor.visitSingularBoolField(value: self.connected, fieldNumber: 2)
+    }
+    if self.seconds.bitPattern != 0 {
+      try visitor.visitSingularDoubleField(value: self.seconds, fieldNumber: 3)
+    }
+    if !self.problem.isEmpty {
+      try visitor.visitSingularStringField(value: self.problem, fieldNumber: 4)
+    }
+    if !self.lossSeconds.isEmpty {
+      try visitor.visitPackedDoubleField(value: self.lossSeconds, fieldNumber: 5)
+    }
+    try { if let v = self._shutdownSeconds {
+      try visitor.visitSingularDoubleField(value: v, fieldNumber: 6)
+    } }()
+    if self.clockOffsetSeconds.bitPattern != 0 {
+      try visitor.visitSingularDoubleField(value: self.clockOffsetSeconds, fieldNumber: 7)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Moonraftpb_Link, rhs: Moonraftpb_Link) -> Bool {
+    if lhs.to != rhs.to {return false}
+    if lhs.connected != rhs.connected {return false}
+    if lhs.seconds != rhs.seconds {return false}
+    if lhs.problem != rhs.problem {return false}
+    if lhs.lossSeconds != rhs.lossSeconds {return false}
+    if lhs._shutdownSeconds != rhs._shutdownSeconds {return false}
+    if lhs.clockOffsetSeconds != rhs.clockOffsetSeconds {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Moonraftpb_Fingerprint: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".Fingerprint"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}label\0\u{1}digests\0\u{3}is_invalid\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.label) }()
+      case 2: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.digests) }()
+      case 3: try { try decoder.decodeSingularBoolField(value: &self.isInvalid) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.label.isEmpty {
+      try visitor.visitSingularStringField(value: self.label, fieldNumber: 1)
+    }
+    if !self.digests.isEmpty {
+      try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: self.digests, fieldNumber: 2)
+    }
+    if self.isInvalid != false {
+      try visitor.visitSingularBoolField(value: self.isInvalid, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Moonraftpb_Fingerprint, rhs: Moonraftpb_Fingerprint) -> Bool {
+    if lhs.label != rhs.label {return false}
+    if lhs.digests != rhs.digests {return false}
+    if lhs.isInvalid != rhs.isInvalid {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1370,7 +1802,7 @@ nonisolated extension Moonraftpb_LaggingWatcher: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Moonraftpb_Mark: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Mark"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}time\0\u{1}kind\0\u{1}text\0\u{1}members\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}time\0\u{1}kind\0\u{1}text\0\u{1}members\0\u{2}$fault\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1382,6 +1814,7 @@ nonisolated extension Moonraftpb_Mark: SwiftProtobuf.Message, SwiftProtobuf._Mes
       case 2: try { try decoder.decodeSingularStringField(value: &self.kind) }()
       case 3: try { try decoder.decodeSingularStringField(value: &self.text) }()
       case 4: try { try decoder.decodeRepeatedStringField(value: &self.members) }()
+      case 40: try { try decoder.decodeSingularStringField(value: &self.fault) }()
       default: break
       }
     }
@@ -1400,6 +1833,9 @@ nonisolated extension Moonraftpb_Mark: SwiftProtobuf.Message, SwiftProtobuf._Mes
     if !self.members.isEmpty {
       try visitor.visitRepeatedStringField(value: self.members, fieldNumber: 4)
     }
+    if !self.fault.isEmpty {
+      try visitor.visitSingularStringField(value: self.fault, fieldNumber: 40)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1408,6 +1844,57 @@ nonisolated extension Moonraftpb_Mark: SwiftProtobuf.Message, SwiftProtobuf._Mes
     if lhs.kind != rhs.kind {return false}
     if lhs.text != rhs.text {return false}
     if lhs.members != rhs.members {return false}
+    if lhs.fault != rhs.fault {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Moonraftpb_SavedEvents: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".SavedEvents"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}marks\0\u{3}is_shut_down\0\u{1}failure\0\u{3}boot_id\0\u{3}oom_kills\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedMessageField(value: &self.marks) }()
+      case 2: try { try decoder.decodeSingularBoolField(value: &self.isShutDown) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.failure) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.bootID) }()
+      case 5: try { try decoder.decodeSingularUInt64Field(value: &self.oomKills) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.marks.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.marks, fieldNumber: 1)
+    }
+    if self.isShutDown != false {
+      try visitor.visitSingularBoolField(value: self.isShutDown, fieldNumber: 2)
+    }
+    if !self.failure.isEmpty {
+      try visitor.visitSingularStringField(value: self.failure, fieldNumber: 3)
+    }
+    if !self.bootID.isEmpty {
+      try visitor.visitSingularStringField(value: self.bootID, fieldNumber: 4)
+    }
+    if self.oomKills != 0 {
+      try visitor.visitSingularUInt64Field(value: self.oomKills, fieldNumber: 5)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Moonraftpb_SavedEvents, rhs: Moonraftpb_SavedEvents) -> Bool {
+    if lhs.marks != rhs.marks {return false}
+    if lhs.isShutDown != rhs.isShutDown {return false}
+    if lhs.failure != rhs.failure {return false}
+    if lhs.bootID != rhs.bootID {return false}
+    if lhs.oomKills != rhs.oomKills {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -900,6 +900,15 @@ package nonisolated struct Moonraftpb_MemberQuery: Sendable {
     set {query = .endHolding(newValue)}
   }
 
+  /// The member with this id begins an orderly shutdown.
+  package var shutdown: UInt64 {
+    get {
+      if case .shutdown(let v)? = query {return v}
+      return 0
+    }
+    set {query = .shutdown(newValue)}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package nonisolated enum OneOf_Query: Equatable, Sendable {
@@ -916,6 +925,8 @@ package nonisolated struct Moonraftpb_MemberQuery: Sendable {
     case settingsCheck(Moonraftpb_SettingsRequest)
     case holdings(Moonraftpb_HoldingsRequest)
     case endHolding(Moonraftpb_EndHoldingRequest)
+    /// The member with this id begins an orderly shutdown.
+    case shutdown(UInt64)
 
   }
 
@@ -2461,7 +2472,7 @@ nonisolated extension Moonraftpb_MemberProblem: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Moonraftpb_MemberQuery: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MemberQuery"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}audit\0\u{1}plugins\0\u{1}diagnose\0\u{3}sink_status\0\u{3}sink_test\0\u{3}sink_dead_letters\0\u{3}sink_replay\0\u{2}\u{5}holdings\0\u{3}end_holding\0\u{4}\u{7}settings_show\0\u{3}settings_diff\0\u{3}settings_check\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}audit\0\u{1}plugins\0\u{1}diagnose\0\u{3}sink_status\0\u{3}sink_test\0\u{3}sink_dead_letters\0\u{3}sink_replay\0\u{2}\u{5}holdings\0\u{3}end_holding\0\u{4}\u{7}settings_show\0\u{3}settings_diff\0\u{3}settings_check\0\u{2}\u{12}shutdown\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2625,6 +2636,14 @@ nonisolated extension Moonraftpb_MemberQuery: SwiftProtobuf.Message, SwiftProtob
           self.query = .settingsCheck(v)
         }
       }()
+      case 40: try {
+        var v: UInt64?
+        try decoder.decodeSingularUInt64Field(value: &v)
+        if let v = v {
+          if self.query != nil {try decoder.handleConflictingOneOf()}
+          self.query = .shutdown(v)
+        }
+      }()
       default: break
       }
     }
@@ -2683,6 +2702,10 @@ nonisolated extension Moonraftpb_MemberQuery: SwiftProtobuf.Message, SwiftProtob
     case .settingsCheck?: try {
       guard case .settingsCheck(let v)? = self.query else { preconditionFailure() }
       try visitor.visitSingularMessageField(value: v, fieldNumber: 22)
+    }()
+    case .shutdown?: try {
+      guard case .shutdown(let v)? = self.query else { preconditionFailure() }
+      try visitor.visitSingularUInt64Field(value: v, fieldNumber: 40)
     }()
     case nil: break
     }

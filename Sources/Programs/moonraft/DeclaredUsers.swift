@@ -27,6 +27,7 @@ final class DeclaredUsers {
     private let cost: Int
     private let node: Node
     private let logger: Logger
+    private let fingerprints: Fingerprints
     /// The last content of the file that was valid.
     private var wanted: Accounts?
     private var problem: String?
@@ -40,11 +41,14 @@ final class DeclaredUsers {
     /// Nil without the setting. Call it before the node starts.
     ///
     /// - Throws: if the file is wrong, unless the cluster has its users already. A member that runs serves the quorum.
-    init?(_ settings: NodeConfiguration.Auth, _ node: Node, logger: Logger) throws(ConfigurationError) {
+    init?(_ settings: NodeConfiguration.Auth, _ node: Node, _ fingerprints: Fingerprints, logger: Logger)
+        throws(ConfigurationError)
+    {
         if settings.usersFile.isEmpty { return nil }
         file = settings.usersFile
         cost = settings.bcryptCost
         self.node = node
+        self.fingerprints = fingerprints
         self.logger = logger
         if !node.auth.isEnabled { _ = try Self.read(file) }
         node.status.requiresAuthentication.store(true, ordering: .relaxed)
@@ -91,6 +95,7 @@ final class DeclaredUsers {
         readAt = .now
         do {
             let latest = try Self.read(file)
+            if problem != nil || latest != wanted { fingerprints.usersLoaded(latest) }
             problem = nil
             guard latest != wanted else { return }
             verified = verified.filter { latest.users[$0.key]?.password == wanted?.users[$0.key]?.password }
@@ -101,6 +106,7 @@ final class DeclaredUsers {
         } catch {
             guard "\(error)" != problem else { return }
             problem = "\(error)"
+            fingerprints.usersFailed()
             logger.warning("the file of users is wrong; its last valid content stays", metadata: ["reason": "\(error)"])
         }
     }

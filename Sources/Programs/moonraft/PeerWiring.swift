@@ -3,6 +3,7 @@
 import Glibc
 import Logging
 import MoonraftAPI
+import MoonraftAdminWire
 import MoonraftBackup
 import MoonraftBase
 import MoonraftDisk
@@ -15,12 +16,15 @@ import MoonraftReplica
 import MoonraftSettings
 import MoonraftStateMachine
 import MoonraftThreads
+import MoonraftWire
 import NIOCore
 import NIOPosix
 import Synchronization
 
 /// Implements the transport's interface for the node, and the node's interface for the transport.
 final class PeerWiring: PeerLinks, PeerInbox {
+    private static let maxAnnouncementTime = TimeAmount.milliseconds(500)
+
     private let node: Node
     private let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
     let turns: LoopTurns
@@ -95,6 +99,18 @@ final class PeerWiring: PeerLinks, PeerInbox {
     func serveQueries(_ handler: @escaping PeerQueryHandler) { current?.serveQueries(handler) }
 
     func queryAll(_ query: [UInt8]) -> EventLoopFuture<[PeerQueryResponse]>? { current?.queryAll(query) }
+
+    /// Tells the others that this member stops on purpose. Only their diagnoses use that, so it waits just a moment.
+    func announceShutdown() {
+        guard let responses = queryAll(Moonraftpb_MemberQuery.with { $0.shutdown = node.memberID.rawValue }.encoded)
+        else { return }
+        // A promise ignores its second result.
+        let done = loop.makePromise(of: Void.self)
+        let timer = loop.scheduleTask(in: Self.maxAnnouncementTime) { done.succeed() }
+        responses.whenComplete { _ in done.succeed() }
+        try? done.futureResult.wait()
+        timer.cancel()
+    }
 
     /// What this member knows about its cluster now.
     var backupView: BackupView {

@@ -51,7 +51,7 @@ final class RunningNode {
     /// - Parameter formed: the place of a member without data in a cluster with managed membership.
     init(
         _ loaded: LoadedConfiguration, formed: FormedPlace?, logger: Logger, output: LogOutput,
-        eventLogger: EventLogger,
+        eventLogger: EventLogger, events: EventFile,
         fatal: @escaping FatalHandler
     ) throws {
         self.loaded = loaded
@@ -72,13 +72,15 @@ final class RunningNode {
         options.formed = formed
         options.askOthers(settings, tls: peerTLS)
         let tracing = try TracingOptions(loaded) { logger.warning("\($0)") }
-        let annotations = AnnotationLog(startedAt: secondsSince1970())
+        let annotations = events.annotations
         let report: LogEventHandler = { event in
             annotations.note(event, at: secondsSince1970())
             eventLogger.report(event)
         }
         node = try Node(options: options, report: report, fatal: fatal)
-        users = try DeclaredUsers(settings.auth, node, logger: logger)
+        events.open(as: node.memberID)
+        let fingerprints = Fingerprints(settings, clients: tls?.credentials, peers: peerTLS.credentials.first)
+        users = try DeclaredUsers(settings.auth, node, fingerprints, logger: logger)
         peers = try PeerWiring(node: node, loaded: loaded, plugins: plugins.set, tls: peerTLS, logger: logger)
         let wiring = peers
         policy = PolicyEngine(
@@ -102,6 +104,7 @@ final class RunningNode {
         serving.signedTokens = try SignedTokens(loaded)
         serving.queryPeers = { wiring.queryAll($0) }
         serving.diagnosis = DiagnosisOptions(settings, annotations: annotations) { wiring.lookup().members }
+        serving.diagnosis.fingerprints = { fingerprints.all(plugins: wiring.agreement.own) }
         serving.traces = traces
         if let backups { serving.backupState = { backups.consoleState } }
         serving.otherMetrics = { [tls, peerTLS, backups, traces] out in
@@ -298,6 +301,7 @@ final class RunningNode {
     ///
     /// - Returns: what the data directory holds; nil if it is damaged.
     func stop() throws -> LineageSummary? {
+        if eviction == nil { peers.announceShutdown() }
         try server.drain()
         backups?.stop()
         tls?.stop()

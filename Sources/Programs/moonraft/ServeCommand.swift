@@ -7,11 +7,13 @@ import Logging
 import MoonraftBackup
 import MoonraftBase
 import MoonraftDNS
+import MoonraftDiagnosis
 import MoonraftDisk
 import MoonraftLogging
 import MoonraftNode
 import MoonraftRPC
 import MoonraftSettings
+import MoonraftThreads
 
 struct ServeCommand: ParsableCommand {
     static let configuration = CommandConfiguration(commandName: "serve", abstract: "Run a member.")
@@ -63,6 +65,7 @@ struct ServeCommand: ParsableCommand {
         let eventLogger = EventLogger { [isNamedEtcd = Moonraft.invokedName == "etcd"] line, member in
             if isNamedEtcd || !line.isInEtcdsWords { logger.log(line, member: MemberID(member)) }
         }
+        let events = EventFile(dataDirectory: settings.member.dataDirectory, logger: logger)
 
         // End the process at once when there is no safe way to continue. After such an error nothing may be
         // acknowledged, because it may not be durable.
@@ -70,6 +73,7 @@ struct ServeCommand: ParsableCommand {
             let free = DiskSpace.usage(settings.member.dataDirectory)?.free ?? 0
             eventLogger.finish(atMost: 200)
             logger.critical("stopping", metadata: ["reason": "\(message)", "free_bytes": "\(free)"])
+            events.close(.failure(message), atMost: 100)
             _exit(70)
         }
         try PosixDisk().protect(["member", "fixtures", "sinks", "plugin-tests"], in: settings.member.dataDirectory)
@@ -86,8 +90,11 @@ struct ServeCommand: ParsableCommand {
         let running: RunningNode
         do {
             running = try RunningNode(
-                watch.loaded, formed: formed, logger: logger, output: output, eventLogger: eventLogger, fatal: fatal)
-        } catch let error as NodeStartError {
+                watch.loaded, formed: formed, logger: logger, output: output, eventLogger: eventLogger, events: events,
+                fatal: fatal)
+        } catch {
+            events.close(.failure("\(error)"), atMost: 1_000)
+            guard let error = error as? NodeStartError else { throw error }
             try Rejoining.restart(after: error, watch.loaded, logger)
         }
         warnOfReaders(settings.member.dataDirectory, logger)
@@ -101,7 +108,10 @@ struct ServeCommand: ParsableCommand {
         let waitsAgain = number == nil && settings.cluster.isManaged
         if !waitsAgain { manager.report(.stopping) }
         running.waitUntilDispensable(&watch, signals)
+        let cause = running.eviction ?? "it received \(number == SIGINT ? "SIGINT" : "SIGTERM")"
+        events.annotations.stop(because: cause, at: secondsSince1970())
         let lineage = try running.stop()
+        events.close(.shutdown, atMost: 1_000)
         running.drainOutboxes(signals)
         eventLogger.finish(atMost: 1_000)
         if waitsAgain { try Rejoining.restart(.removed(running.clusterID, lineage: lineage), loaded, logger) }

@@ -1,10 +1,10 @@
+import MoonraftAdminWire
 import MoonraftDiagnosis
 import MoonraftStateMachine
-import MoonraftThreads
 
 /// What a member's diagnosis needs beyond its metrics.
 package struct DiagnosisOptions: Sendable {
-    package var annotations = AnnotationLog(startedAt: secondsSince1970())
+    package var annotations = AnnotationLog()
     /// Those that follow from the settings.
     package var facts = MemberSample.Facts()
     /// As text, by key.
@@ -13,6 +13,8 @@ package struct DiagnosisOptions: Sendable {
     package var clusterWideSettings: [String: String] = [:]
     /// The members as this one knows them, even without a leader.
     package var members: @Sendable () -> [Member] = { [] }
+    /// By subject. It must not wait for a disk.
+    package var fingerprints: @Sendable () -> [String: Moonraftpb_Fingerprint] = { [:] }
 
     package init() {}
 

@@ -14,6 +14,9 @@ extension Moonraftpb_DiagnoseResponse {
         let reports = unsorted.sorted { $0.member.name < $1.member.name }
         members = reports.map(\.member)
         findings = Self.findings(reports)
+        notes = Self.notes(members)
+        // A response can end up in a bug report.
+        for index in members.indices { members[index].fingerprints = [:] }
         observations.now = Self.load(reports, \.now)
         observations.hour = Self.load(reports, \.hour)
         let watchers = reports.flatMap { report in
@@ -42,6 +45,20 @@ extension Moonraftpb_DiagnoseResponse {
         }
     }
 
+    private static func notes(_ members: [Moonraftpb_MemberDiagnosis]) -> [String] {
+        let reporting = members.filter(\.problem.isEmpty)
+        var notes = Reach(members).notes
+        notes += reporting.filter(\.isLearner).map { "\($0.name) is a learner, and has no vote until it is promoted." }
+        notes += Set(reporting.flatMap(\.notes)).sorted().map { note in
+            let names = reporting.filter { $0.notes.contains(note) }.map(\.name)
+            return names.count == reporting.count ? note : "\(names.joined(separator: ", ")): \(note)"
+        }
+        if members.allSatisfy({ $0.problem.isEmpty && $0.gauges[BackupGauge.interval.rawValue] == nil }) {
+            notes.append("No member makes backups. Set backup.folder.")
+        }
+        return notes
+    }
+
     private static func findings(_ reports: [Moonraftpb_DiagnosisReport]) -> [Moonraftpb_Finding] {
         let members = reports.map(\.member)
         let ofCluster = Topic.findings { detector in
@@ -57,7 +74,8 @@ extension Moonraftpb_DiagnoseResponse {
                 all.append(finding)
             }
         }
-        if all.showNoQuorum { all.removeAll { $0.check == "no-leader" } }
+        // Both follow from it. Besides, the members that are out of reach may have newer backups.
+        if all.showNoQuorum { all.removeAll { ["no-leader", "backups-old"].contains($0.check) } }
         for index in all.indices where all[index].command == Check.moveLeader {
             all[index].command = commandToMoveLeader(from: all[index].members, members, findings: all)
         }
@@ -112,10 +130,10 @@ extension Moonraftpb_DiagnoseResponse {
         var annotations: [Moonraftpb_Mark] = []
         var latest: [String: Int] = [:]
         for (annotation, member) in each.sorted(by: { $0.annotation.time < $1.annotation.time }) {
-            if let index = latest[annotation.text],
+            if let index = latest[annotation.text], !annotations[index].members.contains(member),
                 (annotation.time &- annotations[index].time).magnitude <= sameAnnotationSeconds
             {
-                if !annotations[index].members.contains(member) { annotations[index].members.append(member) }
+                annotations[index].members.append(member)
             } else {
                 latest[annotation.text] = annotations.count
                 annotations.append(annotation)

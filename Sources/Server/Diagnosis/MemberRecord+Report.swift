@@ -29,6 +29,7 @@ extension MemberRecord {
         report.findings = findings
         report.member.figures = current
         report.member.uptimeSeconds = uptime
+        report.member.notes = notes
         for name in BackupGauge.allCases.map(\.rawValue) + [Self.authRevisionGauge] {
             report.member.gauges[name] = metrics.now.value(name)
         }

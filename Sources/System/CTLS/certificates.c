@@ -69,6 +69,7 @@ int ctls_certificate_info(struct ctls_bytes pem, size_t index, struct ctls_certi
     if (is_found) {
         X509 *certificate = sk_X509_value(all, (int)index);
         info->expires = unix_time(X509_get0_notAfter(certificate));
+        is_found = X509_digest(certificate, EVP_sha256(), info->fingerprint, NULL);
         size_t count = 0;
         unsigned char *name = ctls_common_name(certificate, &count);
         if (name && count > 0) {

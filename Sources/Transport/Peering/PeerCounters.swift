@@ -4,10 +4,13 @@
 import MoonraftBase
 import MoonraftMetrics
 import MoonraftRaftCore
+import MoonraftThreads
+import Synchronization
 
 /// The counters of one peer.
 package final class PeerCounters: Sendable {
     package let id: MemberID
+    package let history = Mutex(LinkHistory(now: .now))
 
     /// The event loop writes these.
     package enum Cell: Int, CaseIterable, Sendable {

@@ -4,7 +4,9 @@ import MoonraftBase
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
+import MoonraftThreads
 import NIOCore
+import Synchronization
 
 /// Keeps a connection to one peer open: dials its URLs in turn, sends the Hello, sends, measures the round trip, and
 /// dials again. Used only on the event loop.
@@ -56,8 +58,6 @@ final class PeerLink: PeerConnectionOwner {
     private var bytesBeforePing = 0
     /// The URL of the current connection.
     private var url = ""
-    /// Why the last connection or attempt has ended.
-    private var lastTrouble: String?
     /// Exists while the connection is open.
     private var control: ControlLink?
     /// The process that last connected to this member under the peer's id.
@@ -78,7 +78,8 @@ final class PeerLink: PeerConnectionOwner {
     /// The URL at which the peer is connected, or the reason why it is not.
     var connectedURL: Result<String, PeerQueryResponse.Failure> {
         if case .open = state { return .success(url) }
-        return .failure(lastTrouble.map { .init(message: "last attempt: \($0)") } ?? .notConnected)
+        let problem = counters.history.withLock { $0.problem }
+        return .failure(problem.map { .init(message: "last attempt: \($0)") } ?? .notConnected)
     }
 
     // MARK: Membership
@@ -190,7 +191,7 @@ final class PeerLink: PeerConnectionOwner {
 
     /// Schedules the next attempt.
     private func retry(_ trouble: String) {
-        lastTrouble = trouble
+        counters.history.withLock { $0.problem = trouble }
         let now = NIODeadline.now()
         if !isReportedDown, retiredAt == nil, downSince + context.configuration.firstContactGrace <= now {
             isReportedDown = true
@@ -247,6 +248,7 @@ final class PeerLink: PeerConnectionOwner {
         bytesSincePing = 0
         control = ControlLink(url: url, counters: counters, context: context)
         counters.set(.isActive, 1)
+        counters.history.withLock { $0.opened(at: .now) }
         failuresAtOpen = counters.sentFailures
         reportedDrops = false
         context.queues.open(id)
@@ -348,6 +350,7 @@ final class PeerLink: PeerConnectionOwner {
         sending = []
         nextToSend = 0
         counters.set(.isActive, 0)
+        counters.history.withLock { $0.lost(at: .now) }
         counters.add(.disconnects)
         reportedUnreachable = true
         context.inbox.peerUnreachable(id)

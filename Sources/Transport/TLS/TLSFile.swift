@@ -82,6 +82,8 @@ package struct TLSCertificateInfo: Sendable, Equatable {
     package let name: String
     /// Unix time. For revocations, when the next list is due.
     package let expires: Int64
+    /// The SHA-256 of a certificate; empty for a revocation list.
+    package var fingerprint: [UInt8] = []
 
     /// The maximum number of certificates that are inspected in one file. Larger bundles are system trust stores.
     private static let maxPerFile = 16
@@ -96,7 +98,8 @@ package struct TLSCertificateInfo: Sendable, Equatable {
             var raw = ctls_certificate_info()
             while found.count < maxPerFile, ctls_certificate_info(bytes, found.count, &raw) != 0 {
                 let name = withUnsafeBytes(of: raw.name) { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) }
-                found.append(TLSCertificateInfo(part: part, name: name, expires: raw.expires))
+                let fingerprint = withUnsafeBytes(of: raw.fingerprint) { Array($0) }
+                found.append(TLSCertificateInfo(part: part, name: name, expires: raw.expires, fingerprint: fingerprint))
             }
             return found
         }

@@ -103,8 +103,9 @@ def add_app(cluster):
 def test_a_healthy_cluster_has_no_finding_and_any_member_shows_the_load_and_the_past_of_all(cluster):
     add_app(cluster.start())
     with cluster.members[2].client("app") as app, repeating(lambda: app.put(b"/app/jobs/1", b"x"), 0.02), console(cluster) as page:
-        eventually(lambda: doctor(cluster).stdout == "No findings. Members checked: 3 of 3.\n", PATIENCE, 0.5)
+        eventually(lambda: doctor(cluster).stdout.startswith("No findings. Members checked: 3 of 3.\n"), PATIENCE, 0.5)
         page.wait_text("The checks have found nothing.", "#findings", PATIENCE)
+        page.wait_text("No member makes backups.", "#diagnosis-notes")
         page.wait_text("All 3 members.", "#scope")
         page.wait_text("Put", "#calls")
         for event in ("Plugin set 1 was activated.", "became the leader"):

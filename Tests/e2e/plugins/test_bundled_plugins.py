@@ -1,4 +1,4 @@
-"""The four bundled plugins do over the wire what their READMEs say, all bound at once as in the shipped configuration.
+"""The four bundled plugins do over the wire what their READMEs say, all bound at once.
 
 Method: one member with `auth`, `key-validation`, `audit-log` and `metrics`; requests with tokens, passwords and JWTs from
 raw gRPC and etcdctl; the audit file and /metrics are read from outside. The plugins' own tests have their rules.

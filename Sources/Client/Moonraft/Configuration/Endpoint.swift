@@ -45,7 +45,7 @@ public struct Endpoint: Sendable, Hashable, CustomStringConvertible {
         address = .tcp(host: host.isEmpty ? "127.0.0.1" : host, port: port)
     }
 
-    func usesTLS(hasOptions: Bool) -> Bool { schemeUsesTLS ?? hasOptions }
+    package func usesTLS(hasOptions: Bool) -> Bool { schemeUsesTLS ?? hasOptions }
 
     /// The value of HTTP's `Host` header.
     package var authority: String {

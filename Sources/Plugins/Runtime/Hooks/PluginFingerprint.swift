@@ -95,6 +95,11 @@ package enum PluginComparison {
         }
     }
 
+    /// The aspects of each binding that is not off, by its id.
+    package static func bindings(_ lines: [String]) -> [String: [String: String]] {
+        parse(lines).filter { $0.key != secretPrefixes && $0.value["mode"] != PluginMode.off.rawValue }
+    }
+
     private static func isShown(_ aspect: String, _ value: String) -> Bool {
         aspect == "mode" && PluginMode(rawValue: value) != nil || aspect == "order" && Int(value) != nil
     }

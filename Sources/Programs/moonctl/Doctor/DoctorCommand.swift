@@ -53,7 +53,7 @@ struct DoctorCommand: ClientCommand {
         }
         let diagnosis: Moonraftpb_DiagnoseResponse
         do throws(CallError) {
-            diagnosis = try await DiagnosisClient(session.options, endpoints: session.endpoints).diagnose(request)
+            diagnosis = try await Self.diagnose(request, session)
         } catch {
             let lines = [Self.hint(error)].compactMap(\.self) + (await Self.readiness(session))
             throw CommandError(
@@ -70,6 +70,19 @@ struct DoctorCommand: ClientCommand {
             }
         }
         if fails { throw CommandError(.error, nil) }
+    }
+
+    /// Only members have the checks. So if the probes find something, a member is asked again, with their results.
+    private static func diagnose(_ request: Moonraftpb_DiagnoseRequest, _ session: Session) async throws(CallError)
+        -> Moonraftpb_DiagnoseResponse
+    {
+        let client = DiagnosisClient(session.options, endpoints: session.endpoints)
+        var probes = ClientProbes(diagnosis: try await client.diagnose(request))
+        await probes.run(session.options, given: session.endpoints)
+        var request = request
+        request.probes = probes.results
+        if request.probes.isEmpty { return probes.diagnosis }
+        return try await client.diagnose(request)
     }
 
     private static func hint(_ error: CallError) -> String? {
@@ -122,7 +135,7 @@ struct DoctorCommand: ClientCommand {
         var files = ["findings.txt": DoctorReport(diagnosis: diagnosis).text(.plain)]
         var rest = diagnosis
         rest.session = ""
-        for (index, member) in diagnosis.members.enumerated() where member.problem.isEmpty {
+        for (index, member) in diagnosis.members.enumerated() where !member.metrics.isEmpty {
             let name = member.name.filter { $0.isASCII && ($0.isLetter || $0.isNumber || "-_".contains($0)) }.prefix(64)
             let stem = "\(name)-\(String(member.id, radix: 16))"
             files["\(stem).metrics.txt"] = member.metrics

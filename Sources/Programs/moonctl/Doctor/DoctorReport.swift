@@ -26,6 +26,7 @@ struct DoctorReport: Report {
         let result =
             count == 0 ? palette.paint("No findings.", .green) : counted(count, "finding") + "."
         lines.append("\(result) Members checked: \(members.count(where: \.problem.isEmpty)) of \(members.count).")
+        lines += diagnosis.notes.map { "\(palette.paint("Note:", .faint)) \(Columns.line($0))" }
         if !diagnosis.session.isEmpty {
             lines.append("Nobody can log in without a quorum, so this report names no keys.")
         }
@@ -52,6 +53,7 @@ struct DoctorReport: Report {
             return .object(object)
         }
         object.set("members", .array(members))
+        object.set("notes", .array(diagnosis.notes.map { .string($0) }))
         return .object(object)
     }
 }

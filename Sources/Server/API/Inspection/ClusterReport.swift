@@ -16,16 +16,17 @@ struct ClusterReport {
         let report: Moonraftpb_MemberReport
     }
 
+    /// This member is the first.
     private(set) var members: [Entry] = []
 
     /// Asks this member and all others. Calls `body` once on the loop of `context`, after a few seconds at most.
     static func collect(
-        _ query: Moonraftpb_MemberQuery, _ context: LoopContext, _ reporter: MemberReporter,
+        _ query: Moonraftpb_MemberQuery, _ context: LoopContext, _ reporter: MemberReporter, asksOthers: Bool = true,
         _ body: @escaping (ClusterReport) -> Void
     ) {
         let encoded = query.encoded
         let loop = context.loop
-        let others = context.options.queryPeers(encoded) ?? loop.eventLoop.makeSucceededFuture([])
+        let others = (asksOthers ? context.options.queryPeers(encoded) : nil) ?? loop.eventLoop.makeSucceededFuture([])
         reporter.respond(to: encoded, on: loop.eventLoop).and(others).assumeIsolated().whenSuccess { own, others in
             var all = ClusterReport()
             all.add(MemberName(id: context.node.memberID, name: context.node.options.name), own)

@@ -1,5 +1,6 @@
 // Inspection.Diagnose, and its twin for a member without a quorum. SECURITY.md explains what the twin gives away.
 
+import FoundationEssentials
 import MoonraftAdminWire
 import MoonraftBase
 import MoonraftDiagnosis
@@ -16,6 +17,8 @@ import NIOCore
 final class DiagnosisService {
     /// Each one opens a connection to every member.
     private static let maxRunning = 16
+    /// Merging reports takes more than linear time on the event loop.
+    private static let maxProbeBytes = 64 << 10
 
     private let path: RequestPath
     private let reporter: MemberReporter
@@ -38,27 +41,23 @@ final class DiagnosisService {
     /// - Parameter session: set if the caller has no ordinary login.
     private func respond(to request: Request, _ given: Moonraftpb_DiagnoseRequest, session: String?) {
         guard running < Self.maxRunning else { return request.reject(.tooManyRequests) }
+        guard given.probes.allSatisfy({ $0.encoded.count <= Self.maxProbeBytes }) else {
+            return request.reject(RPCStatus(.invalidArgument, "moonraft: a probe is too large"))
+        }
         running += 1
         // Without the unknown fields, which could be long.
         let wanted = Moonraftpb_DiagnoseRequest.with {
             $0.historySeconds = given.historySeconds
             $0.bundle = given.bundle
         }
-        ClusterReport.collect(.with { $0.diagnose = wanted }, context, reporter) { [self] all in
+        let asksOthers = !given.ownReport || session != nil
+        ClusterReport.collect(.with { $0.diagnose = wanted }, context, reporter, asksOthers: asksOthers) { [self] all in
             running -= 1
-            let learners = context.options.diagnosis.members().filter(\.isLearner).map(\.id)
-            var response = Moonraftpb_DiagnoseResponse(
-                reports: all.members.map { entry in
-                    var report = entry.report.diagnosis
-                    report.member.id = entry.id.rawValue
-                    report.member.name = entry.name
-                    report.member.isLearner = learners.contains(entry.id)
-                    report.member.responds = entry.responds
-                    report.member.problem = entry.report.problem
-                    return report
-                })
+            let reports = all.members.map { entry in report(entry, given.probes.first { $0.id == entry.id.rawValue }) }
+            var response =
+                given.ownReport ? Self.response(own: reports[0]) : Moonraftpb_DiagnoseResponse(reports: reports)
             // Another member knows newer users, so the password may have been changed.
-            let revisions = response.members.compactMap { $0.gauges[MemberRecord.authRevisionGauge] }
+            let revisions = all.members.compactMap { $0.report.diagnosis.member.gauges[MemberRecord.authRevisionGauge] }
             if session != nil, revisions.contains(where: { $0 > Double(context.node.auth.revision) }) {
                 return request.reject(.usersAreOutdated)
             }
@@ -68,6 +67,32 @@ final class DiagnosisService {
             if wanted.bundle || session != nil { response.removeKeys() }
             request.respond(response.encoded)
         }
+    }
+
+    /// - Parameter probe: what the caller knows about the same member.
+    private func report(_ entry: ClusterReport.Entry, _ probe: Moonraftpb_ClientProbe?) -> Moonraftpb_DiagnosisReport {
+        var report = entry.report.diagnosis
+        report.member.responds = entry.responds
+        report.member.problem = entry.report.problem
+        if let probe {
+            if !entry.responds, probe.hasReport { report = probe.report }
+            report.member.clientProblem = probe.problem
+        }
+        let listed = context.options.diagnosis.members().first { $0.id == entry.id }
+        report.member.id = entry.id.rawValue
+        report.member.name = entry.name
+        report.member.isLearner = listed?.isLearner ?? false
+        report.member.clientUrls = listed?.clientURLs ?? []
+        return report
+    }
+
+    /// The caller passes the report on, perhaps without a login, so it must be short.
+    private static func response(own report: Moonraftpb_DiagnosisReport) -> Moonraftpb_DiagnoseResponse {
+        var response = Moonraftpb_DiagnoseResponse()
+        response.ownReport = report
+        response.ownReport.clearObservations()
+        for index in report.findings.indices { response.ownReport.findings[index].key.removeAll() }
+        return response
     }
 
     // MARK: Without a quorum

@@ -53,6 +53,7 @@ final class MemberReporter: Sendable {
                 runOnThread(for: loop, ifLate: "its event loops do not respond") { [holdings] in
                     holdings.end(request.id)
                 }
+            case .shutdown(let id): loop.makeSucceededFuture(noteShutdown(of: MemberID(id)))
             case .sinkStatus(let request): steer(request, on: loop) { $0.status() }
             case .sinkTest(let request): steer(request, on: loop) { $0.test() }
             case .sinkDeadLetters(let request): steer(request, on: loop) { $0.deadLetters() }
@@ -62,6 +63,11 @@ final class MemberReporter: Sendable {
                 loop.makeSucceededFuture(.with { $0.problem = "does not know this query" })
             }
         return report.map(\.encoded)
+    }
+
+    private func noteShutdown(of id: MemberID) -> Moonraftpb_MemberReport {
+        monitor.noteShutdown(of: id)
+        return Moonraftpb_MemberReport()
     }
 
     private func search(_ request: Moonraftpb_AuditRequest, on loop: any EventLoop)

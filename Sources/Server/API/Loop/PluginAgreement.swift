@@ -32,6 +32,9 @@ package final class PluginAgreement: Sendable {
         self.logger = logger
     }
 
+    /// The `PluginSet.fingerprints` of this member.
+    package var own: [String] { state.withLock { $0.own } }
+
     /// Sets the plugins of this member after a reload.
     package func changed(_ own: PluginSet) {
         let own = own.fingerprints

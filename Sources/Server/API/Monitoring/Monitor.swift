@@ -66,6 +66,11 @@ final class Monitor: Sendable {
         return promise.futureResult.always { _ in timer.cancel() }
     }
 
+    /// Another member has announced an orderly shutdown.
+    func noteShutdown(of id: MemberID) {
+        collector.peers().first { $0.id == id }?.history.withLock { $0.shutdown = .now }
+    }
+
     // MARK: The thread
 
     private func run() {
@@ -128,6 +133,8 @@ final class Monitor: Sendable {
         var report = record.report(historySeconds: Int64(request.historySeconds))
         report.member.version = ProductVersion.moonraft
         report.member.state = statistics.message
+        report.member.links = collector.peers().map { Moonraftpb_Link($0) }
+        report.member.fingerprints = options.diagnosis.fingerprints()
         report.member.settings = options.diagnosis.clusterWideSettings
         if request.bundle {
             report.member.settings.merge(options.diagnosis.settings) { compared, _ in compared }
@@ -136,5 +143,20 @@ final class Monitor: Sendable {
             report.member.metrics = out.text
         }
         return report
+    }
+}
+
+extension Moonraftpb_Link {
+    fileprivate init(_ peer: PeerCounters) {
+        self.init()
+        let history = peer.history.withLock { $0 }
+        let now = Instant.now
+        to = peer.id.rawValue
+        connected = history.isConnected
+        seconds = (now - history.since).inSeconds
+        problem = history.problem ?? "not connected yet"
+        lossSeconds = history.losses.map { (now - $0).inSeconds }
+        if let shutdown = history.shutdown { shutdownSeconds = (now - shutdown).inSeconds }
+        clockOffsetSeconds = peer.clockOffsetSeconds
     }
 }

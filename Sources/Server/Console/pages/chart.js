@@ -15,7 +15,7 @@ const figures = [
 ];
 /** They differ in brightness too, and are readable on both backgrounds. */
 const colours = ["#3b7ddd", "#d97706", "#15996b", "#c2479b", "#8a63d2", "#0e9aa7", "#8c8c3c"];
-const markColours = { election: "--bad", alarm: "--bad", repair: "--warn", start: "--warn", activation: "--accent", membership: "--accent", backup: "--good" };
+const markColours = { election: "--bad", alarm: "--bad", repair: "--warn", start: "--warn", stop: "--warn", pause: "--bad", link: "--warn", activation: "--accent", membership: "--accent", backup: "--good" };
 const shownMarks = 50;
 const shortestSpan = 300;
 

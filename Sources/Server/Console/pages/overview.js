@@ -40,6 +40,8 @@ export function showOverview() {
   const states = latest ? latest.members.flatMap((member) => member.state ?? []) : [cluster.figures ?? []].flat();
   const local = viewer.isAdministrator ? `This member only. ${diagnosis.problem}` : "This member only. An administrator sees the whole cluster.";
   setText(byID("scope"), latest ? diagnosis.scope : local);
+  setText(byID("diagnosis-notes"), latest?.notes?.join(" ") ?? "");
+  byID("diagnosis-notes").hidden = !latest?.notes;
   byID("doctor").hidden = !latest;
   byID("past").hidden = !past;
   if (latest) showFindings(latest.findings ?? []);

@@ -3,6 +3,15 @@ import MoonraftProgress
 
 // The checks of members and of the connections between them.
 
+extension Threshold {
+    fileprivate static let lateHeartbeats = Threshold(
+        "etcd_server_heartbeat_send_failures_total", .increase(minutes: 1), above: 10)
+    fileprivate static let followerLag = Threshold("moonraft_follower_lag_seconds", above: 10)
+    fileprivate static let clockOffset = Threshold("moonraft_peer_clock_offset_seconds", .magnitude, above: 1)
+    fileprivate static let lostLogLines = Threshold(
+        "moonraft_log_lines_dropped_total", .increase(minutes: 10), above: 0)
+}
+
 extension Topic {
     static let members: [Topic] = [
         Topic(
@@ -20,7 +29,7 @@ extension Topic {
                     detector: .cluster { members in
                         let voters = members.filter { !$0.isLearner }
                         let stalled = voters.filter { $0.gauges[MemberRecord.stalledGauge] != nil }.map(\.name)
-                        let missing = voters.filter { !$0.responds }.map(\.name) + stalled
+                        let missing = voters.filter { !Reach(members).runs($0) }.map(\.name) + stalled
                         let cause =
                             stalled.isEmpty
                             ? "cannot be reached" : stalled == missing ? "have stalled" : "are down or have stalled"
@@ -45,8 +54,13 @@ extension Topic {
                         #"A majority of the members must run and reach each other. Look for "peer" in their logs."#,
                     command: "moonctl endpoint health",
                     detector: .member { member in
-                        when(
-                            member.metrics.now.value("etcd_server_has_leader") == 0,
+                        // Every start and every handover has a moment without a leader.
+                        let window = member.metrics.window(.seconds(3))
+                        let lacksLeader = [window.old, window.new].allSatisfy {
+                            $0.value("etcd_server_has_leader") == 0
+                        }
+                        return when(
+                            lacksLeader && window.seconds >= 3,
                             "No leader is known, so writes and linearizable reads fail.")
                     },
                     alerts: [
@@ -68,26 +82,53 @@ extension Topic {
                         data directory, or replace it if that is gone.
                         """,
                     command: "moonctl endpoint health --cluster",
-                    detector: .cluster { members in
-                        members.filter { !$0.responds }.map { member in
-                            // A member publishes its name when it first starts.
-                            let id = String(member.id, radix: 16)
-                            guard member.name == id else {
-                                return Symptom(
-                                    "The member does not respond (\(member.problem)).", members: [member.name])
-                            }
-                            return Symptom(
-                                "The member was added, but has never started. Remove it if it never will.",
-                                members: [id],
-                                command: "moonctl member remove \(id)")
-                        }
-                    },
+                    detector: .cluster { Reach($0).downMembers },
                     alerts: [
                         Alert(
                             "MoonraftMemberDown", .warning, for: "3m",
                             #"up{job=~".*(moonraft|etcd).*"} == 0"#,
                             summary: "{{ $labels.instance }} does not respond.")
                     ])
+            ]),
+        Topic(
+            title: "A member has crashed",
+            checks: [
+                Check(
+                    name: "member-crashed", severity: .warning,
+                    advice:
+                        "Read the end of its log before the restart, and the logs of the kernel and the service manager.",
+                    detector: .member { Recurrence.crashes.symptoms(of: $0) },
+                    alerts: [
+                        Alert(
+                            "MoonraftMemberCrashed", .warning, Alert.failing("member-crashed"),
+                            summary: "{{ $labels.instance }} has restarted after a crash.")
+                    ])
+            ]),
+        Topic(
+            title: "A running member cannot be reached",
+            checks: [
+                Check(
+                    name: "link-broken", severity: .warning,
+                    advice:
+                        """
+                        Check the firewall, the peer URLs and the peer certificates of both. Restart no other member \
+                        meanwhile, because that can cost the quorum.
+                        """,
+                    command: "moonctl member list",
+                    detector: .cluster { Reach($0).brokenLinks },
+                    alerts: [
+                        Alert(
+                            "MoonraftLinkBroken", .warning, for: "3m",
+                            "etcd_network_active_peers == 0 unless on (job) up == 0",
+                            summary: "{{ $labels.instance }} cannot reach member {{ $labels.Remote }}.")
+                    ]),
+                Check(
+                    name: "client-url-fails", severity: .warning,
+                    advice: "Check its advertised client URLs, its certificate, the firewall and its open connections.",
+                    command: "moonctl endpoint health --cluster",
+                    detector: .cluster { Reach($0).unusableByClients },
+                    // Only a client can see this. If Prometheus scrapes that URL, MoonraftMemberDown fires.
+                    alerts: []),
             ]),
         Topic(
             title: "A member has stalled",
@@ -120,7 +161,7 @@ extension Topic {
                         """,
                     command: "moonctl endpoint status --cluster -w table",
                     detector: .cluster { members in
-                        members.filter { $0.responds && !$0.problem.isEmpty }.map {
+                        members.filter { $0.responds && !$0.problem.isEmpty && !Reach(members).isRestarting($0) }.map {
                             Symptom("The member runs, but reports nothing (\($0.problem)).", members: [$0.name])
                         }
                     },
@@ -173,7 +214,7 @@ extension Topic {
                     alerts: [
                         Alert(
                             "MoonraftNotServing", .warning, for: "1h",
-                            #"moonraft_check_failing{check="not-serving"} == 1"#,
+                            Alert.failing("not-serving"),
                             summary: "{{ $labels.instance }} serves no clients, because its cluster is not ready.")
                     ])
             ]),
@@ -182,6 +223,15 @@ extension Topic {
             signs: ["etcdHighNumberOfLeaderChanges"],
             checks: [
                 Check(
+                    name: "member-paused", severity: .warning,
+                    advice: "The process or its machine was frozen, swapped, or waited for a processor or its disk.",
+                    detector: .member { Recurrence.pauses.symptoms(of: $0) },
+                    alerts: [
+                        Alert(
+                            "MoonraftMemberPaused", .warning, for: "5m", Alert.failing("member-paused"),
+                            summary: "{{ $labels.instance }} keeps pausing for longer than an election timeout.")
+                    ]),
+                Check(
                     name: "leader-changes", severity: .warning,
                     advice:
                         """
@@ -189,34 +239,25 @@ extension Topic {
                         processors or a bad network.
                         """,
                     command: "moonctl top",
-                    detector: .anyMember { member in
-                        let count = member.metrics.window(.seconds(900)).increase(
-                            "etcd_server_leader_changes_seen_total")
-                        return when(
-                            count > 3,
-                            "The leader has changed \(Quantity.whole(count)) times in the last quarter of an hour.")
-                    },
+                    detector: .member { Recurrence.lostLeaderships.symptoms(of: $0) },
                     alerts: [
                         Alert(
-                            "MoonraftLeaderChanges", .warning,
-                            "max by (job) (increase(etcd_server_leader_changes_seen_total[15m])) > 3",
-                            summary: #"The leader changed {{ printf "%.0f" $value }} times in 15 minutes."#)
+                            "MoonraftLeaderChanges", .warning, Alert.failing("leader-changes"),
+                            summary: "{{ $labels.instance }} keeps losing its leadership.")
                     ]),
                 Check(
                     name: "heartbeats-late", severity: .warning,
                     advice: "Give the member more processor time, or move the leadership.",
                     command: Check.moveLeader,
                     detector: .member { member in
-                        let count = member.minute.increase("etcd_server_heartbeat_send_failures_total")
-                        return when(
-                            count > 10,
-                            "The leader was too busy to send \(Quantity.whole(count)) heartbeats on time in the last minute."
-                        )
+                        Threshold.lateHeartbeats.exceeded(by: member).map {
+                            "The leader was too busy to send \(Quantity.whole($0.value)) heartbeats on time in the last minute."
+                        }
                     },
                     alerts: [
                         Alert(
                             "MoonraftHeartbeatsLate", .warning, for: "5m",
-                            "increase(etcd_server_heartbeat_send_failures_total[5m]) > 10",
+                            Alert.failing("heartbeats-late"),
                             summary: "{{ $labels.instance }} leads, but is too busy to send heartbeats on time.")
                     ]),
             ]),
@@ -232,8 +273,11 @@ extension Topic {
                         """,
                     command: "moonctl top",
                     detector: .member { member in
-                        member.metrics.now.ofConnectedFollowers("moonraft_follower_lag_seconds").filter {
-                            $0.value > 10
+                        // A follower that has just come back gets a moment to catch up.
+                        let lag = Threshold.followerLag
+                        let before = member.metrics.window(.seconds(5)).old.ofConnectedFollowers(lag.metric)
+                        return member.metrics.now.ofConnectedFollowers(lag.metric).filter {
+                            $0.value > lag.bound && before[$0.key] != nil
                         }.map {
                             Symptom(
                                 "The member is \(Quantity.period($0.value)) behind the leader.",
@@ -243,7 +287,7 @@ extension Topic {
                     alerts: [
                         Alert(
                             "MoonraftFollowerBehind", .warning, for: "5m",
-                            "moonraft_follower_lag_seconds > 30",
+                            Threshold.followerLag.expression,
                             summary: "Member {{ $labels.To }} is {{ humanizeDuration $value }} behind the leader.")
                     ])
             ]),
@@ -267,16 +311,8 @@ extension Topic {
                     },
                     alerts: [
                         Alert(
-                            "MoonraftPeersSlow", .warning, for: "10m",
-                            """
-                            histogram_quantile(0.99, sum by (job, instance, To, le)
-                            (rate(etcd_network_peer_round_trip_time_seconds_bucket[5m]))) > 0.15
-                            """,
-                            summary:
-                                """
-                                {{ $labels.instance }} needs {{ humanizeDuration $value }} to reach member {{ \
-                                $labels.To }}.
-                                """)
+                            "MoonraftPeersSlow", .warning, for: "10m", Alert.failing("network-slow"),
+                            summary: "The network between {{ $labels.instance }} and another member is slow.")
                     ])
             ]),
         Topic(
@@ -286,19 +322,30 @@ extension Topic {
                     name: "clocks-differ", severity: .warning,
                     advice:
                         "Synchronize the clocks with NTP. Until then, undo and restore to revisions instead of times.",
-                    detector: .member { member in
-                        member.metrics.now.ofConnectedFollowers("moonraft_peer_clock_offset_seconds")
-                            .filter { abs($0.value) > 1 }
-                            .map { peer, offset -> Symptom in
-                                let difference = "\(Quantity.period(abs(offset))) \(offset > 0 ? "ahead" : "behind")"
-                                return "The clock of \(member.name(of: peer)) is \(difference)."
-                            }
-                    },
+                    detector: .cluster { $0.differentClocks(bound: Threshold.clockOffset.bound) },
                     alerts: [
                         Alert(
                             "MoonraftClocksDiffer", .warning, for: "5m",
-                            "abs(moonraft_peer_clock_offset_seconds) > 1",
+                            Threshold.clockOffset.expression,
                             summary: "The clocks of {{ $labels.instance }} and member {{ $labels.To }} differ.")
+                    ])
+            ]),
+        Topic(
+            title: "Members have different files",
+            checks: [
+                Check(
+                    name: "files-differ", severity: .warning,
+                    advice:
+                        """
+                        The same request may pass on one member and fail on another, or fail after the next election. \
+                        Give all members the same files.
+                        """,
+                    detector: .cluster { $0.differentFingerprints },
+                    alerts: [
+                        Alert(
+                            "MoonraftPluginsDiffer", .warning, for: "15m",
+                            "max without (member) (moonraft_plugin_differences) > 0",
+                            summary: "{{ $labels.instance }} has other plugins than another member.")
                     ])
             ]),
         Topic(
@@ -318,7 +365,7 @@ extension Topic {
                     alerts: [
                         Alert(
                             "MoonraftEvenVoters", .info, for: "1h",
-                            #"moonraft_check_failing{check="even-voters"} == 1"#,
+                            Alert.failing("even-voters"),
                             summary: "The cluster of {{ $labels.instance }} has an even number of voters.")
                     ])
             ]),
@@ -390,25 +437,17 @@ extension Topic {
                     name: "log-loses-lines", severity: .warning,
                     advice: "The disk with the log file is full, or the program that reads the log has stopped.",
                     detector: .member { member in
-                        let count = member.metrics.window(.seconds(600)).increase("moonraft_log_lines_dropped_total")
-                        return when(count > 0, "\(Quantity.whole(count)) lines of the log could not be written.")
+                        Threshold.lostLogLines.exceeded(by: member).map {
+                            "\(Quantity.whole($0.value)) lines of the log could not be written."
+                        }
                     },
                     alerts: [
                         Alert(
                             "MoonraftLogLinesDropped", .warning,
-                            "increase(moonraft_log_lines_dropped_total[10m]) > 0",
+                            Threshold.lostLogLines.expression,
                             summary:
                                 #"{{ $labels.instance }} could not write {{ printf "%.0f" $value }} lines of its log."#)
                     ])
             ]),
     ]
-}
-
-extension [Moonraftpb_MemberDiagnosis] {
-    /// A symptom if the members that report a value do not agree on it.
-    fileprivate func differences(in subject: String, _ value: (Element) -> String?) -> [Symptom] {
-        let groups = Dictionary(grouping: filter { value($0)?.isEmpty == false }) { value($0) ?? "" }
-        let parts = groups.sorted { $0.key < $1.key }.map { "\($0.key) on \($0.value.map(\.name).listed)" }
-        return when(groups.count > 1, Symptom("\(subject) differs: \(parts.joined(separator: "; ")).", members: []))
-    }
 }

@@ -147,29 +147,6 @@ extension Topic {
                     ])
             ]),
         Topic(
-            title: "Members have different plugins",
-            checks: [
-                Check(
-                    name: "plugins-differ", severity: .warning,
-                    advice:
-                        """
-                        The same request may pass on one member and fail on another. Correct the files, or use \
-                        one set for all members.
-                        """,
-                    command: "moonctl plugin status",
-                    detector: .anyMember { member in
-                        member.metrics.now["moonraft_plugin_differences"].filter { $0.value > 0 }.map {
-                            "The plugins differ from those of \(member.name(of: $0.key["member"] ?? ""))."
-                        }
-                    },
-                    alerts: [
-                        Alert(
-                            "MoonraftPluginsDiffer", .warning, for: "15m",
-                            "max without (member) (moonraft_plugin_differences) > 0",
-                            summary: "{{ $labels.instance }} has other plugins than another member.")
-                    ])
-            ]),
-        Topic(
             title: "Audit records cannot be written",
             signs: ["`the audit record cannot be written`"],
             checks: [

@@ -388,7 +388,9 @@ extension [Moonraftpb_MemberDiagnosis] {
         guard newest > 0 else {
             return when(contains { $0.uptimeSeconds > limit }, Symptom("The archive has no backup.", members: []))
         }
-        let age = Double(map(\.figures.time).max() ?? 0) - newest
+        // The median, because one clock may be wrong.
+        let times = filter(\.hasFigures).map(\.figures.time).sorted()
+        let age = Double(times.isEmpty ? 0 : times[(times.count - 1) / 2]) - newest
         return when(age > limit, Symptom("\(subject) is \(Quantity.period(age)) old.", members: []))
     }
 }

@@ -1,12 +1,16 @@
 import DequeModule
 import MoonraftAdminWire
+import MoonraftBase
+import MoonraftProgress
+import MoonraftRaftCore
 import MoonraftReplica
 import Synchronization
 
 /// The events of a member that explain its charts. Any thread may use it.
 package final class AnnotationLog: Sendable {
-    enum Kind: String {
-        case start, election, repair, activation, compaction, backup, alarm, membership
+    /// Events of the same second appear in this order.
+    enum Kind: String, CaseIterable {
+        case stop, start, pause, link, election, repair, activation, compaction, backup, alarm, membership
     }
 
     /// Each kind has its own bound, so that frequent compactions do not displace an election.
@@ -14,24 +18,68 @@ package final class AnnotationLog: Sendable {
     private static let maxTextLength = 400
     static let backupFailure = "A backup failed: "
 
-    private let annotations = Mutex<[Kind: Deque<Moonraftpb_Mark>]>([:])
+    private struct Run {
+        /// Nil until the data directory is open.
+        var member: MemberID?
+        /// The last term whose leader this process has known.
+        var term: Term?
+    }
 
-    /// - Parameter time: when the member has started, in seconds since 1970.
-    package init(startedAt time: Int64) { add(.start, "The member started.", at: time) }
+    private let annotations = Mutex<[Kind: Deque<Moonraftpb_Mark>]>([:])
+    private let run = Mutex(Run())
+
+    package init() {}
+
+    /// Takes over the events of earlier processes, and notes the start of this one.
+    ///
+    /// - Parameters:
+    ///   - crash: why the last process has ended; nil after an orderly shutdown.
+    ///   - time: in seconds since 1970.
+    package func start(as member: MemberID, after earlier: [Moonraftpb_Mark], crash: String?, at time: Int64) {
+        run.withLock { $0.member = member }
+        for mark in earlier {
+            if let kind = Kind(rawValue: mark.kind) { add(kind, mark.text, at: mark.time, fault: mark.fault) }
+        }
+        let text = crash.map { "The member started after a crash: \($0)." } ?? "The member started."
+        add(.start, text, at: time, fault: crash ?? "")
+    }
+
+    package func stop(because cause: String, at time: Int64) { add(.stop, "The member stopped: \(cause).", at: time) }
 
     /// Keeps the event if it is worth an annotation.
     package func note(_ event: NodeLogEvent, at time: @autoclosure () -> Int64) {
-        if let (kind, text) = Self.describe(event) { add(kind, text, at: time()) }
+        switch event {
+        case .leaderElected(let leader, let term, _, _):
+            // A member that starts or reconnects learns of an election that may be long past.
+            let isNew = run.withLock { run in
+                defer { run.term = term }
+                return leader.id == run.member || term > run.term ?? term
+            }
+            if isNew { add(.election, "\(leader.text) became the leader of term \(term).", at: time()) }
+        // Only the leader knows the cause. To its successor, a handover looks like a loss.
+        case .leaderLost(let leader, let term, let loss) where leader.id == run.withLock({ $0.member }):
+            let text = "\(leader.text) is no longer the leader of term \(term): \(loss.cause)."
+            add(.election, text, at: time(), fault: loss.isPlanned ? "" : loss.cause)
+        // Before the first leader, the pause is the recovery of the data.
+        case .stoodStill(let pause) where run.withLock({ $0.term }) != nil:
+            let cause = "it did not run for \(Quantity.latency(pause.inSeconds))"
+            add(.pause, "The member was paused: \(cause).", at: time(), fault: cause)
+        default: if let (kind, text) = Self.describe(event) { add(kind, text, at: time()) }
+        }
     }
 
     /// Oldest first.
-    var all: [Moonraftpb_Mark] { annotations.withLock { $0.values.flatMap { $0 } }.sorted { $0.time < $1.time } }
+    package var all: [Moonraftpb_Mark] {
+        let kinds = annotations.withLock { $0 }
+        return Kind.allCases.flatMap { kinds[$0] ?? [] }.sorted { $0.time < $1.time }
+    }
 
-    private func add(_ kind: Kind, _ text: String, at time: Int64) {
+    private func add(_ kind: Kind, _ text: String, at time: Int64, fault: String = "") {
         let annotation = Moonraftpb_Mark.with {
             $0.time = time
             $0.kind = kind.rawValue
             $0.text = String(text.prefix(Self.maxTextLength))
+            $0.fault = String(fault.prefix(Self.maxTextLength))
         }
         annotations.withLock { annotations in
             if annotations[kind]?.count == Self.maxAnnotationsOfKind { annotations[kind]?.removeFirst() }
@@ -42,10 +90,8 @@ package final class AnnotationLog: Sendable {
     /// The text of an event of the whole cluster is the same on all members, so that it becomes one annotation.
     private static func describe(_ event: NodeLogEvent) -> (Kind, String)? {
         switch event {
-        case .leaderElected(let leader, let term, _, _):
-            (.election, "\(leader.text) became the leader of term \(term).")
-        case .leaderLost(let leader, let term, _):
-            (.election, "\(leader.text) is no longer the leader of term \(term).")
+        case .peerLost(let peer, _): (.link, "The connection to \(peer.text) was lost.")
+        case .peerBack(let peer, _): (.link, "The connection to \(peer.text) is back.")
         case .repairStarted: (.repair, "The repair of a damaged database began.")
         case .repairFinished: (.repair, "The database was repaired.")
         case .snapshotReceived(let sender, _, _, _): (.repair, "A snapshot arrived from \(sender.text).")
@@ -65,6 +111,42 @@ package final class AnnotationLog: Sendable {
         case .memberRemoved(let member, _): (.membership, "Member \(member.id) was removed.")
         default: nil
         }
+    }
+}
+
+extension LeaderLoss {
+    /// From the leader's own view.
+    fileprivate var cause: String {
+        switch self {
+        case .silent: "it was not heard"
+        case .laterTerm(let member): "\(member.text) did not hear from it in time"
+        case .noMajority: "it lost contact with the majority"
+        case .diskStalled(let stall): "its disk did not finish a write for \(Quantity.latency(stall.inSeconds))"
+        case .handedOver(let member, let reason): "it handed over to \(member.text), because \(reason)"
+        case .removed: "it was removed from the cluster"
+        }
+    }
+
+    fileprivate var isPlanned: Bool {
+        switch self {
+        case .silent, .laterTerm, .noMajority, .diskStalled: false
+        case .handedOver(_, let reason):
+            ![.damaged, .logStalled, .backendStalled, .diskFull, .snapshotsFail].contains(reason)
+        case .removed: true
+        }
+    }
+}
+
+extension Moonraftpb_SavedEvents {
+    /// Why the process that has saved these events has ended; nil after an orderly shutdown.
+    ///
+    /// - Parameter next: what the next process sees of its machine.
+    package func crash(seenBy next: Self) -> String? {
+        if isShutDown { return nil }
+        if !failure.isEmpty { return failure }
+        if bootID != next.bootID { return "its machine was restarted or replaced" }
+        if oomKills < next.oomKills { return "the kernel probably killed it, because it was out of memory" }
+        return "it was killed, or ended without a message"
     }
 }
 

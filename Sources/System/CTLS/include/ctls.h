@@ -151,6 +151,8 @@ struct ctls_certificate_info {
     int64_t expires;
     // The common name, or the whole subject; cut if it is longer.
     char name[128];
+    // The SHA-256 of the certificate.
+    unsigned char fingerprint[32];
 };
 
 // Describes certificate `index` of a PEM file. Returns 0 if the file has fewer.

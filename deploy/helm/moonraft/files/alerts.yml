@@ -35,6 +35,21 @@ groups:
           summary: "{{ $labels.instance }} does not respond."
           runbook_url: docs/operating/runbook.md#a-member-is-down
 
+      - alert: MoonraftMemberCrashed
+        expr: moonraft_check_failing{check="member-crashed"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has restarted after a crash."
+          runbook_url: docs/operating/runbook.md#a-member-has-crashed
+
+      - alert: MoonraftLinkBroken
+        expr: etcd_network_active_peers == 0 unless on (job) up == 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach member {{ $labels.Remote }}."
+          runbook_url: docs/operating/runbook.md#a-running-member-cannot-be-reached
+
       - alert: MoonraftStalled
         expr: moonraft_stalled == 1
         for: 1m
@@ -66,15 +81,23 @@ groups:
           summary: "{{ $labels.instance }} serves no clients, because its cluster is not ready."
           runbook_url: docs/operating/runbook.md#the-cluster-serves-no-clients-yet
 
-      - alert: MoonraftLeaderChanges
-        expr: max by (job) (increase(etcd_server_leader_changes_seen_total[15m])) > 3
+      - alert: MoonraftMemberPaused
+        expr: moonraft_check_failing{check="member-paused"} == 1
+        for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The leader changed {{ printf \"%.0f\" $value }} times in 15 minutes."
+          summary: "{{ $labels.instance }} keeps pausing for longer than an election timeout."
+          runbook_url: docs/operating/runbook.md#the-leader-changes-often
+
+      - alert: MoonraftLeaderChanges
+        expr: moonraft_check_failing{check="leader-changes"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps losing its leadership."
           runbook_url: docs/operating/runbook.md#the-leader-changes-often
 
       - alert: MoonraftHeartbeatsLate
-        expr: increase(etcd_server_heartbeat_send_failures_total[5m]) > 10
+        expr: moonraft_check_failing{check="heartbeats-late"} == 1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -82,7 +105,7 @@ groups:
           runbook_url: docs/operating/runbook.md#the-leader-changes-often
 
       - alert: MoonraftFollowerBehind
-        expr: moonraft_follower_lag_seconds > 30
+        expr: moonraft_follower_lag_seconds > 10
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -90,13 +113,11 @@ groups:
           runbook_url: docs/operating/runbook.md#a-follower-is-behind
 
       - alert: MoonraftPeersSlow
-        expr: >
-          histogram_quantile(0.99, sum by (job, instance, To, le)
-          (rate(etcd_network_peer_round_trip_time_seconds_bucket[5m]))) > 0.15
+        expr: moonraft_check_failing{check="network-slow"} == 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} needs {{ humanizeDuration $value }} to reach member {{ $labels.To }}."
+          summary: "The network between {{ $labels.instance }} and another member is slow."
           runbook_url: docs/operating/runbook.md#the-network-is-slow
 
       - alert: MoonraftClocksDiffer
@@ -106,6 +127,14 @@ groups:
         annotations:
           summary: "The clocks of {{ $labels.instance }} and member {{ $labels.To }} differ."
           runbook_url: docs/operating/runbook.md#the-clocks-differ
+
+      - alert: MoonraftPluginsDiffer
+        expr: max without (member) (moonraft_plugin_differences) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has other plugins than another member."
+          runbook_url: docs/operating/runbook.md#members-have-different-files
 
       - alert: MoonraftEvenVoters
         expr: moonraft_check_failing{check="even-voters"} == 1
@@ -380,14 +409,6 @@ groups:
         annotations:
           summary: "The derived keys of the plugin {{ $labels.plugin }} are not ready."
           runbook_url: docs/operating/runbook.md#derived-keys-are-not-ready
-
-      - alert: MoonraftPluginsDiffer
-        expr: max without (member) (moonraft_plugin_differences) > 0
-        for: 15m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }} has other plugins than another member."
-          runbook_url: docs/operating/runbook.md#members-have-different-plugins
 
       - alert: MoonraftAuditFails
         expr: moonraft_plugin_audit_failing == 1 or rate(moonraft_plugin_audit_refusals_total[5m]) > 0

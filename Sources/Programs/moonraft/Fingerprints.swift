@@ -1,0 +1,86 @@
+import FoundationEssentials
+import MoonraftAccounts
+import MoonraftAdminWire
+import MoonraftCryptography
+import MoonraftPluginRuntime
+import MoonraftSettings
+import MoonraftTLS
+import MoonraftText
+import MoonraftWire
+import Synchronization
+
+/// Describes the files in use that should be the same on all members, for `moonctl doctor`. Any thread.
+final class Fingerprints: Sendable {
+    /// As for the secrets of plugins: enough to notice a difference, and too few to confirm a guess.
+    private static let secretBytes = 2
+    private static let publicBytes = 8
+
+    private let tls: [(section: String, credentials: TLSCredentials?)]
+    private let tokenKey: Moonraftpb_Fingerprint?
+    private let requiresCertificates: Bool
+    private let users = Mutex<Moonraftpb_Fingerprint?>(nil)
+
+    init(_ settings: NodeConfiguration, clients: TLSCredentials?, peers: TLSCredentials?) {
+        tls = [("client-tls", clients), ("peer-tls", peers)]
+        tokenKey = Self.tokenKey(settings.auth.token)
+        requiresCertificates = settings.clientTLS.asksForCertificates
+    }
+
+    /// By subject. It is never empty, which would mean a release without fingerprints.
+    ///
+    /// - Parameter plugins: the lines of `PluginSet.fingerprints`.
+    func all(plugins: [String]) -> [String: Moonraftpb_Fingerprint] {
+        var all: [String: Moonraftpb_Fingerprint] = [:]
+        all["The file of users"] = users.withLock { $0 }
+        all["The key for signed tokens"] = tokenKey
+        all["The check of client certificates"] = .with { $0.label = requiresCertificates ? "enabled" : "disabled" }
+        for (section, credentials) in tls {
+            let certificates = credentials?.certificates ?? []
+            let authorities = certificates.filter { $0.part == .authorities }.map {
+                "\"\($0.name)\" (SHA-256 \(Hex.encode($0.fingerprint.prefix(Self.publicBytes))))"
+            }
+            if !authorities.isEmpty {
+                all["The list of authorities in \(section).trusted-ca-file"] = .with {
+                    $0.label = Set(authorities).sorted().joined(separator: ", ")
+                }
+            }
+            if let list = certificates.first(where: { $0.part == .revocations }) {
+                all["The revocation list in \(section).crl-file"] = .with { $0.digests = ["date": "\(list.expires)"] }
+            }
+        }
+        for (id, aspects) in PluginComparison.bindings(plugins) {
+            all["The plugin \(id)"] = .with { $0.digests = aspects }
+        }
+        return all
+    }
+
+    /// The order, the comments and the paths in the file make no difference.
+    func usersLoaded(_ accounts: Accounts) {
+        let digests = [
+            "users": Self.digest(accounts.users.map { "\($0.key) \($0.value.roles.sorted())" }),
+            "roles": Self.digest(
+                accounts.roles.map { "\($0.key) \($0.value.map { Hex.encode($0.encoded) }.sorted())" }),
+            "passwords": Self.digest(
+                accounts.users.compactMap { name, user in user.password.map { "\(name) \($0)" } },
+                bytes: Self.secretBytes),
+            "enabled": accounts.isEnabled?.description ?? "", "prune": accounts.prunes.description,
+        ]
+        users.withLock { $0 = .with { $0.digests = digests } }
+    }
+
+    func usersFailed() { users.withLock { $0 = .with { $0.isInvalid = true } } }
+
+    /// A member with only the public key agrees with those that have the private one.
+    private static func tokenKey(_ setting: String) -> Moonraftpb_Fingerprint? {
+        guard let options = try? TokenOptions(authToken: setting),
+            let path = options.privateKeyFile ?? options.publicKeyFile,
+            let bytes = FileManager.default.contents(atPath: path).map({ [UInt8]($0) })
+        else { return nil }
+        let key = PrivateKey(pem: bytes)?.publicKey ?? PublicKey(pem: bytes)
+        return .with { $0.digests = ["auth.token": digest([key?.pem ?? Hex.encode(bytes)], bytes: secretBytes)] }
+    }
+
+    private static func digest(_ lines: [String], bytes: Int = publicBytes) -> String {
+        Hex.encode(HashFunction.sha256.hash(Array(lines.sorted().joined(separator: "\n").utf8)).bytes.prefix(bytes))
+    }
+}

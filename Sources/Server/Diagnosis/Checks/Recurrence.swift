@@ -1,0 +1,54 @@
+import MoonraftAdminWire
+
+/// A bound on how often an event may happen to a member. Unlike a counter, its events survive restarts.
+struct Recurrence: Sendable {
+    static let crashes = Recurrence(kind: .start, verb: "has crashed", tolerated: 0, minutes: 15)
+    static let lostLeaderships = Recurrence(kind: .election, verb: "has lost its leadership", tolerated: 1, minutes: 15)
+    static let pauses = Recurrence(kind: .pause, verb: "was paused", tolerated: 1, minutes: 5)
+
+    let kind: AnnotationLog.Kind
+    let verb: String
+    let tolerated: Int
+    let minutes: Int
+
+    func symptoms(of member: MemberRecord) -> [Symptom] {
+        guard let (count, text) = faults(of: member), count > tolerated else { return [] }
+        return [Symptom(text)]
+    }
+
+    /// Describes faults that are too few for a finding.
+    func note(on member: MemberRecord) -> String? {
+        faults(of: member).flatMap { $0.count <= tolerated ? $0.text : nil }
+    }
+
+    private func faults(of member: MemberRecord) -> (count: Int, text: String)? {
+        let faults = member.events(kind, minutes: minutes).filter { !$0.fault.isEmpty }
+        guard let last = faults.last else { return nil }
+        let times = faults.count == 1 ? "once" : "\(faults.count) times"
+        let cause = faults.count == 1 ? ": \(last.fault)" : ". The last time, \(last.fault)"
+        return (faults.count, "The member \(verb) \(times) in the last \(minutes) minutes\(cause).")
+    }
+}
+
+extension MemberRecord {
+    /// More orderly shutdowns in a quarter of an hour may be the work of a liveness probe.
+    private static let usualShutdowns = 3
+
+    /// An event can be a little newer than the last sample. One that is far ahead was noted by a wrong clock.
+    fileprivate func events(_ kind: AnnotationLog.Kind, minutes: Int) -> [Moonraftpb_Mark] {
+        annotations.all.filter { $0.kind == kind.rawValue && (time &- $0.time).magnitude < 60 * minutes }
+    }
+
+    /// What is worth knowing about this member, but is no fault.
+    var notes: [String] {
+        var notes = [Recurrence.lostLeaderships, .pauses].compactMap { $0.note(on: self) }
+        let shutdowns = events(.stop, minutes: 15).count
+        if shutdowns > Self.usualShutdowns {
+            notes.append("The member was stopped and restarted \(shutdowns) times in the last 15 minutes.")
+        }
+        if !facts.compactsAutomatically, self["etcd_debugging_mvcc_compact_revision"] <= 0 {
+            notes.append("Automatic compaction is off, so the history grows. Set compaction.auto-retention.")
+        }
+        return notes
+    }
+}
