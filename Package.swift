@@ -267,7 +267,7 @@ let package = Package(
             name: "MoonraftDiagnosis",
             dependencies: [
                 "MoonraftAdminWire", "MoonraftBase", "MoonraftMetrics", "MoonraftProgress", "MoonraftRPC",
-                "MoonraftRaftCore", "MoonraftReplica", "MoonraftText", deque,
+                "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine", "MoonraftText", deque,
             ],
             path: "Sources/Server/Diagnosis",
             swiftSettings: coldPathSettings),
@@ -333,7 +333,7 @@ let package = Package(
                 "CMoonraftSupport", "CMoonraftTerminal", "Moonraft", "MoonraftAccounts", "MoonraftAdminWire",
                 "MoonraftAuditView", "MoonraftBase", "MoonraftBolt", "MoonraftCryptography", "MoonraftDNS",
                 "MoonraftDisk", "MoonraftFormats", "MoonraftGoText", "MoonraftHTTPClient", "MoonraftKVCodec",
-                "MoonraftMVCC", "MoonraftMetrics", "MoonraftProgress", "MoonraftStateMachine", "MoonraftTLS",
+                "MoonraftMVCC", "MoonraftProgress", "MoonraftStateMachine", "MoonraftTLS",
                 "MoonraftTOML", "MoonraftText", "MoonraftWire", argumentParser, asyncAlgorithms, deque, logging, nio,
                 nioHTTP1, nioPosix, protobuf,
             ],

@@ -48,7 +48,8 @@ import Testing
 
             """
         let groups = [
-            ("members", Topic.members), ("storage", Topic.storage), ("security", Topic.security),
+            ("members", Topic.members), ("storage", Topic.storage), ("limits", Topic.limits),
+            ("security", Topic.security),
             ("plugins", Topic.plugins),
             ("clients", Topic.clients),
         ]

@@ -10,6 +10,7 @@ struct Patient {
     private(set) var record = MemberRecord(annotations: AnnotationLog())
     var gauges = ["etcd_server_has_leader": 1.0]
     var isAudited = false
+    var puts = 0.0
     var sample = MemberSample()
     private(set) var seconds: Int64 = 1_000_000
 
@@ -20,6 +21,7 @@ struct Patient {
             seconds += 2
             sample.metrics = Exposition.snapshot { out in
                 for (name, value) in gauges { out.single(name, .gauge, "", value) }
+                out.sample("grpc_server_msg_received_total", labels: [("grpc_method", "Put")], puts)
                 if isAudited { out.sample("moonraft_plugin_calls_total", labels: [("hook", "audit")], 1) }
             }
             record.add(sample, at: Instant.distantPast + .seconds(seconds), time: seconds)

@@ -49,9 +49,12 @@ import Testing
         patient.gauges["etcd_server_quota_backend_bytes"] = 1e9
         patient.run(seconds: 400) { $0.gauges[Self.used, default: 0] += 1e6 }
         let text = try #require(patient.record.findings.first?.text)
-        #expect(text == "The database uses 20 % of its quota of 1.0 GB. At 30 MB a minute, it will be full in 27 min.")
+        #expect(
+            text
+                == "The quota of the database is 20 % used: 200 MB of 1.0 GB. At 30 MB a minute, it will be full in 27 min."
+        )
         patient.run(seconds: 60)
-        #expect(patient.failing == ["database-filling"])
+        #expect(patient.failing == ["near-limit"])
         patient.run(seconds: 60)
         #expect(patient.failing.isEmpty)
     }
@@ -61,7 +64,7 @@ import Testing
         patient.gauges["moonraft_index_quota_bytes"] = 1e8
         patient.gauges["moonraft_index_size_in_use_bytes"] = Double(percent) * 1e6
         patient.run(seconds: 60)
-        #expect(patient.failing == (percent > 70 ? ["index-filling"] : []))
+        #expect(patient.failing == (percent > 70 ? ["near-limit"] : []))
     }
 
     @Test func theGrowthBetweenTwoCompactionsIsNoTrend() {
@@ -134,6 +137,6 @@ import Testing
         #expect(patient.failing.isEmpty)
         patient.gauges["moonraft_disk_free_bytes"] = 0.9e9
         patient.run(seconds: 2)
-        #expect(patient.failing == ["disk-filling"])
+        #expect(patient.failing == ["near-limit"])
     }
 }

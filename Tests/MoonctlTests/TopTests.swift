@@ -1,120 +1,63 @@
-import MoonraftWire
+import MoonraftAdminWire
 import Testing
 
 @testable import moonctl
 
-// `top` turns two samples of each member into statistics, also when some members are missing.
+// `top` turns a diagnosis into statistics, also when some members are missing.
 struct TopTests {
-    private let start = ContinuousClock.now
-
-    private func page(_ text: String) -> MetricsPage { MetricsPage(Array(text.utf8), names: MemberSample.series) }
-
-    private func sample(_ id: UInt64, leader: UInt64, at seconds: Int, _ metrics: String) -> MemberSample {
-        var status = Etcdserverpb_StatusResponse()
-        status.header.memberID = id
-        status.header.clusterID = 0xC
-        status.header.revision = 10
-        status.leader = leader
-        status.raftTerm = 3
-        status.raftIndex = 100
-        status.dbSize = 4_000_000
-        status.dbSizeInUse = 1_000_000
-        status.dbSizeQuota = 2_000_000
-        let members = (1...3).map { number in
-            var member = Etcdserverpb_Member()
-            member.id = UInt64(number)
-            member.name = "m\(number)"
-            member.clientUrls = ["http://m\(number):2379"]
-            return member
-        }
-        return MemberSample(at: start + .seconds(seconds), status: status, members: members, metrics: page(metrics))
+    private func overview(_ members: String...) throws -> (ClusterOverview, lines: [String]) {
+        let diagnosis = try Moonraftpb_DiagnoseResponse(
+            textFormatString: members.map { "members { \($0) }" }.joined(separator: " "))
+        let lines = TopReport(diagnosis).lines(.plain).map { $0.split(separator: " ").joined(separator: " ") }
+        return (ClusterOverview(diagnosis), lines)
     }
 
-    private func timeSeries(_ samples: MemberSample...) -> MemberTimeSeries {
-        var timeSeries = MemberTimeSeries()
-        for sample in samples { timeSeries.add(.success(sample)) }
-        return timeSeries
-    }
-
-    @Test func labelsAreRead() {
-        let page = page(
-            """
-            # HELP grpc_server_handled_total x
-            grpc_server_handled_total{grpc_code="OK",grpc_method="a\\"}, b\\\\"} 2
-            grpc_server_handled_total{grpc_code="OK" 7
-            grpc_server_handled_total 1e3 1700000000
-            moonraft_client_connections 4
-            other 5
-            """)
-        #expect(page["grpc_server_handled_total"].map(\.value) == [2, 1000])
-        #expect(page["grpc_server_handled_total"].first?.labels == ["grpc_code": "OK", "grpc_method": "a\"}, b\\"])
-        #expect(page.sum("moonraft_client_connections") == 4 && page.sum("other") == nil)
-    }
-
-    private func requests(_ fast: Int, _ slow: Int) -> String {
+    private func member(_ id: Int, leader: Int = 1, term: Int = 3, state: String = "", _ more: String = "") -> String {
         """
-        etcd_server_request_duration_seconds_bucket{success="true",type="Put",le="0.001"} \(fast)
-        etcd_server_request_duration_seconds_bucket{success="true",type="Put",le="0.064"} \(fast + slow)
-        etcd_server_request_duration_seconds_bucket{success="true",type="Put",le="+Inf"} \(fast + slow)
-        etcd_server_request_duration_seconds_sum{success="true",type="Put"} \(Double(fast) * 0.001 + Double(slow) * 0.05)
-        etcd_server_request_duration_seconds_count{success="true",type="Put"} \(fast + slow)
-        moonraft_follower_lag_entries{To="2"} 40
-        moonraft_follower_lag_seconds{To="2"} 7.5
+        ID: \(id) name: "m\(id)" responds: true \(more)
+        state { header { member_id: \(id) raft_term: \(term) } leader: \(leader) milliseconds: 2000 \(state) }
         """
     }
 
-    @Test func statisticsCoverTheTimeBetweenTwoSamples() throws {
-        var down = MemberTimeSeries()
-        down.add(.failure(ProbeFailure(reason: "Connection refused")))
-        let overview = ClusterOverview([
-            "m1:2379": timeSeries(
-                sample(1, leader: 1, at: 0, requests(1000, 0)), sample(1, leader: 1, at: 2, requests(1090, 10))),
-            "m2:2379": timeSeries(sample(2, leader: 1, at: 0, ""), sample(2, leader: 1, at: 2, "")),
-            "http://m3:2379": down,
-        ])
-        #expect(overview.members.map(\.role) == [.leader, .follower, .down])
-        #expect(overview.members[1].lagEntries == 40 && overview.members[1].lagSeconds == 7.5)
-        #expect(overview.members[2].failure == "Connection refused")
-        let puts = try #require(overview.calls.first)
-        #expect(puts.name == "Put" && puts.perSecond == 50 && abs(puts.slowSeconds - 0.0577) < 1e-9)
-        #expect(abs(puts.meanSeconds - 0.0059) < 1e-9)
-
-        let lines = TopReport(overview: overview).lines(.plain)
-        #expect(lines[0] == "Cluster c   revision 10")
-        #expect(lines[1] == "2 of 3 members respond   leader m1, term 3")
-        #expect(lines.contains { $0.hasPrefix("m2") && $0.contains("40 (7.5 s)") && $0.contains("50 %") })
-        #expect(lines.contains("m3      down: Connection refused"))
-        #expect(lines.contains { $0.hasPrefix("Put") && $0.contains("5.9 ms  58 ms") })
+    @Test func everyMemberHasARow() throws {
+        let (overview, lines) = try overview(
+            member(1, state: "peers { ID: 2 lag: 40 lag_seconds: 7.5 }"),
+            member(
+                2, state: "db_size_in_use: 1000 db_size_quota: 2000 connections: 4 watchers: 5",
+                "figures { cpu_cores: 0.25 }"),
+            #"ID: 3 name: "m3" problem: "Connection refused""#, #"ID: 4 name: "m4" responds: true problem: "it stops""#)
+        #expect(overview.members.map(\.role) == [.leader, .follower, .down, .up])
+        #expect(lines[1] == "3 of 4 members respond leader m1, term 3")
+        #expect(lines.contains { $0.hasPrefix("m2 follower") && $0.contains("50 % 40 (7.5 s) 4 5 0 25 %") })
+        #expect(lines.contains("m3 down: Connection refused"))
     }
 
-    @Test func aRestartedMemberCountsFromTheBeginning() {
-        let new = "grpc_server_msg_received_total 30"
-        let member = timeSeries(
-            sample(1, leader: 1, at: 0, "grpc_server_msg_received_total 5000"), sample(1, leader: 1, at: 2, new))
-        #expect(member.rate("grpc_server_msg_received_total") == 15)
+    @Test func theLeaderOfAnOldTermDoesNotLead() throws {
+        let (overview, _) = try overview(member(1), member(2, leader: 2, term: 4))
+        #expect(overview.members.map(\.role) == [.follower, .leader])
     }
 
-    @Test func theCallsOfARestartedMemberAreShown() {
-        let member = timeSeries(
-            sample(1, leader: 1, at: 0, requests(5000, 0)), sample(1, leader: 1, at: 2, requests(30, 0)))
-        #expect(ClusterOverview(["a": member]).calls.map(\.perSecond) == [15])
+    @Test func callsAreAddedUpAndTheHeaviestComeFirst() throws {
+        let (overview, lines) = try overview(
+            member(
+                1, state: #"calls { method: "Put" count: 100 failed: 10 mean_microseconds: 1000 p99_milliseconds: 2 }"#),
+            member(2, state: #"calls { method: "Put" count: 100 mean_microseconds: 3000 p99_milliseconds: 8 }"#),
+            member(3, state: #"calls { method: "Range" count: 900 mean_microseconds: 10 p99_milliseconds: 1 }"#))
+        #expect(overview.calls.map(\.name) == ["Put", "Range"])
+        #expect(lines.contains("Put 100 2 ms 8 ms 5 20 %"))
     }
 
-    @Test func membersWithDifferentBucketsAreAddedUp() {
-        let finer = requests(0, 100).replacing("0.064", with: "0.032")
-        let overview = ClusterOverview([
-            "a": timeSeries(sample(1, leader: 1, at: 0, ""), sample(1, leader: 1, at: 2, requests(100, 0))),
-            "b": timeSeries(sample(2, leader: 1, at: 0, ""), sample(2, leader: 1, at: 2, finer)),
-        ])
-        #expect(overview.calls.map(\.perSecond) == [100] && overview.calls.allSatisfy { $0.slowSeconds > 0.03 })
+    @Test func failuresHaveTheirCauseAndAResourceIsShownWhereItIsScarcest() throws {
+        let (_, lines) = try overview(
+            member(1, #"resources { name: "files" used: 90 limit: 100 largest_user: "user:a" }"#),
+            member(2, #"resources { name: "files" used: 200 limit: 1000 }"#),
+            member(3, #"outcomes { client: "user:b" cause: "plugin quota" per_second: 12 }"#))
+        #expect(lines.contains("files m1 90 100 user:a") && lines.contains("plugin quota user:b m3 12"))
     }
 
-    @Test func nobodyResponds() {
-        var down = MemberTimeSeries()
-        down.add(.failure(ProbeFailure(reason: "no route")))
-        let lines = TopReport(overview: ClusterOverview(["a:1": down])).lines(.plain)
-        #expect(lines[1] == "0 of 1 members respond   no leader")
-        #expect(lines.last == "a:1     down: no route")
+    @Test func theProgressOfADefragmentationReadsOneGauge() {
+        let page = Array("# HELP a x\nab 1\na 25\nc NaN\n".utf8)
+        #expect(["a", "c", "d"].map { DefragProgress.gauge($0, in: page) } == [25, nil, nil])
     }
 
     @Test func codesOfColoursTakeNoRoom() {

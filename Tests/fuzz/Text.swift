@@ -3,7 +3,6 @@
 import MoonraftAuditSearch
 import MoonraftAuditView
 import MoonraftHTTPClient
-import MoonraftMetrics
 import MoonraftTracing
 import NIOCore
 import NIOEmbedded
@@ -69,12 +68,6 @@ func textHarnesses() throws -> [Harness] {
             _ = try? channel.writeInbound(ByteBuffer(bytes: input))
             _ = try? channel.finish()
             _ = try accepted(result).get()
-        },
-        Harness("metrics page", seeds: [bytes("# a\na 1\nb_bucket{le=\"0.5\"} 2\nb_bucket{le=\"+Inf\"} 3\n")]) {
-            input in
-            let page = MetricsPage(input, names: ["a", "b_bucket"])
-            let histogram = page.histogram("b")
-            _ = (page.count("a"), (histogram + page.histogram("b", ["le": "1"])).quantile(0.99))
         },
         raw("trace context", [bytes("00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01")]) {
             _ = try accepted(TraceContext(traceparent: $0)).traceText

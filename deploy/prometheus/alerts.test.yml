@@ -147,79 +147,11 @@ tests:
               runbook_url: docs/operating/runbook.md#the-clocks-differ
               summary: "The clocks of a:2379 and member b1 differ."
 
-  - name: Requests fail and take long
-    interval: 1m
-    input_series:
-      - {series: 'grpc_server_handled_total{job="moonraft",instance="a:2379",grpc_service="etcdserverpb.KV",grpc_method="Put",grpc_code="OK"}', values: '0+900x300'}
-      - {series: 'grpc_server_handled_total{job="moonraft",instance="a:2379",grpc_service="etcdserverpb.KV",grpc_method="Put",grpc_code="Unavailable"}', values: '0+100x300'}
-      - {series: 'etcd_server_proposals_failed_total{job="moonraft",instance="a:2379"}', values: '0+120x300'}
-      - {series: 'etcd_server_request_duration_seconds_bucket{job="moonraft",instance="a:2379",type="Put",success="true",le="0.064"}', values: '0+50x300'}
-      - {series: 'etcd_server_request_duration_seconds_bucket{job="moonraft",instance="a:2379",type="Put",success="true",le="1.024"}', values: '0+100x300'}
-      - {series: 'etcd_server_request_duration_seconds_bucket{job="moonraft",instance="a:2379",type="Put",success="true",le="+Inf"}', values: '0+100x300'}
-    alert_rule_test:
-      - eval_time: 30m
-        alertname: MoonraftRequestsFail
-        exp_alerts:
-          - exp_labels: {grpc_method: "Put", grpc_service: "etcdserverpb.KV", instance: "a:2379", job: "moonraft", severity: "warning"}
-            exp_annotations:
-              runbook_url: docs/operating/runbook.md#requests-are-slow-or-fail
-              summary: "a:2379 fails more than 5 % of its Put calls."
-      - eval_time: 30m
-        alertname: MoonraftRequestsSlow
-        exp_alerts:
-          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning", type: "Put"}
-            exp_annotations:
-              runbook_url: docs/operating/runbook.md#requests-are-slow-or-fail
-              summary: "1 % of the Put calls to a:2379 take 1.005s or more."
-      - eval_time: 30m
-        alertname: MoonraftProposalsFail
-        exp_alerts:
-          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
-            exp_annotations:
-              runbook_url: docs/operating/runbook.md#requests-are-slow-or-fail
-              summary: "a:2379 loses 2.0 writes a second to timeouts or elections."
-
-  - name: The disk is slow
-    interval: 1m
-    input_series:
-      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="moonraft",instance="a:2379",le="0.512"}', values: '0+50x300'}
-      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="moonraft",instance="a:2379",le="2.048"}', values: '0+100x300'}
-      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="moonraft",instance="a:2379",le="+Inf"}', values: '0+100x300'}
-      - {series: 'etcd_disk_backend_commit_duration_seconds_bucket{job="moonraft",instance="a:2379",le="0.512"}', values: '0+50x300'}
-      - {series: 'etcd_disk_backend_commit_duration_seconds_bucket{job="moonraft",instance="a:2379",le="2.048"}', values: '0+100x300'}
-      - {series: 'etcd_disk_backend_commit_duration_seconds_bucket{job="moonraft",instance="a:2379",le="+Inf"}', values: '0+100x300'}
-    alert_rule_test:
-      - eval_time: 30m
-        alertname: MoonraftLogDiskSlow
-        exp_alerts:
-          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
-            exp_annotations:
-              runbook_url: docs/operating/runbook.md#the-disk-is-slow
-              summary: "1 % of the syncs of a:2379's log take 2.017s or more."
-      - eval_time: 30m
-        alertname: MoonraftDatabaseDiskSlow
-        exp_alerts:
-          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
-            exp_annotations:
-              runbook_url: docs/operating/runbook.md#the-disk-is-slow
-              summary: "1 % of the commits of a:2379's database take 2.017s or more."
-
   - name: The database runs full
     interval: 1m
     input_series:
       - {series: 'moonraft_alarms{job="moonraft",instance="a:2379",type="NOSPACE"}', values: '0x230 1x70'}
-      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="moonraft",instance="a:2379"}', values: '0+8000000x300'}
-      - {series: 'etcd_server_quota_backend_bytes{job="moonraft",instance="a:2379"}', values: '2000000000x300'}
-      - {series: 'moonraft_index_size_in_use_bytes{job="moonraft",instance="a:2379"}', values: '0+300000x300'}
-      - {series: 'moonraft_index_quota_bytes{job="moonraft",instance="a:2379"}', values: '100000000x300'}
     alert_rule_test:
-      - eval_time: 240m
-        alertname: MoonraftIndexNearlyFull
-        exp_alerts:
-          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
-            exp_annotations:
-              runbook_url: docs/operating/runbook.md#the-database-is-full
-              summary: "The key index of a:2379 has used more than 70 % of its quota."
       - eval_time: 240m
         alertname: MoonraftNoSpace
         exp_alerts:
@@ -227,34 +159,6 @@ tests:
             exp_annotations:
               runbook_url: docs/operating/runbook.md#the-database-is-full
               summary: "The alarm NOSPACE stands: nothing can be written but deletes."
-      - eval_time: 240m
-        alertname: MoonraftQuotaNearlyUsed
-        exp_alerts:
-          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
-            exp_annotations:
-              runbook_url: docs/operating/runbook.md#the-database-is-full
-              summary: "a:2379 has used more than 90 % of its quota."
-      - eval_time: 240m
-        alertname: MoonraftQuotaSoonUsed
-        exp_alerts:
-          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
-            exp_annotations:
-              runbook_url: docs/operating/runbook.md#the-database-is-full
-              summary: "a:2379 will have used its quota in four hours."
-
-  - name: The file has much free space
-    interval: 1m
-    input_series:
-      - {series: 'etcd_mvcc_db_total_size_in_bytes{job="moonraft",instance="a:2379"}', values: '2000000000x300'}
-      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="moonraft",instance="a:2379"}', values: '500000000x300'}
-    alert_rule_test:
-      - eval_time: 90m
-        alertname: MoonraftFileLargerThanContent
-        exp_alerts:
-          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "info"}
-            exp_annotations:
-              runbook_url: docs/operating/runbook.md#the-file-is-larger-than-its-content
-              summary: "More than half of a:2379's database file is free space."
 
   - name: Members serve nobody
     interval: 1m
@@ -291,8 +195,6 @@ tests:
       - {series: 'moonraft_database_repairs_total{job="moonraft",instance="a:2379"}', values: '0x10 1x290'}
       - {series: 'moonraft_tls_certificate_expiry_seconds{job="moonraft",instance="a:2379",name="a",file="cert-file"}', values: '87600x300'}
       - {series: 'moonraft_tls_files_broken{job="moonraft",instance="a:2379"}', values: '1x300'}
-      - {series: 'process_open_fds{job="moonraft",instance="a:2379"}', values: '900x300'}
-      - {series: 'process_max_fds{job="moonraft",instance="a:2379"}', values: '1024x300'}
       - {series: 'moonraft_log_lines_dropped_total{job="moonraft",instance="a:2379"}', values: '0+3x300'}
     alert_rule_test:
       - eval_time: 20m
@@ -330,13 +232,6 @@ tests:
             exp_annotations:
               runbook_url: docs/operating/runbook.md#a-certificate-expires
               summary: "a:2379 cannot use its new certificate files and keeps the old ones."
-      - eval_time: 20m
-        alertname: MoonraftFilesNearlyUsed
-        exp_alerts:
-          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
-            exp_annotations:
-              runbook_url: docs/operating/runbook.md#too-many-open-files
-              summary: "a:2379 has 900 files and connections open, close to its limit."
       - eval_time: 20m
         alertname: MoonraftLogLinesDropped
         exp_alerts:
@@ -440,32 +335,6 @@ tests:
             exp_annotations:
               runbook_url: docs/operating/runbook.md#the-audit-has-a-gap
               summary: "The plugin audit-log on a:2379 could not write some of its lines."
-
-  - name: A policy rejects most writes, as intended
-    interval: 1m
-    input_series:
-      - {series: 'grpc_server_handled_total{job="moonraft",instance="a:2379",grpc_service="etcdserverpb.KV",grpc_method="Put",grpc_code="OK"}', values: '0+100x300'}
-      - {series: 'grpc_server_handled_total{job="moonraft",instance="a:2379",grpc_service="etcdserverpb.KV",grpc_method="Put",grpc_code="RejectedByPolicy"}', values: '0+100x300'}
-      - {series: 'grpc_server_handled_total{job="moonraft",instance="a:2379",grpc_service="etcdserverpb.KV",grpc_method="Put",grpc_code="PermissionDenied"}', values: '0+100x300'}
-      - {series: 'grpc_server_handled_total{job="moonraft",instance="a:2379",grpc_service="etcdserverpb.KV",grpc_method="Put",grpc_code="InvalidArgument"}', values: '0+100x300'}
-      - {series: 'moonraft_plugin_denies_total{job="moonraft",instance="a:2379",plugin="quota",hook="admit_validate"}', values: '0+400x300'}
-    alert_rule_test:
-      - {eval_time: 30m, alertname: MoonraftRequestsFail, exp_alerts: []}
-      - {eval_time: 30m, alertname: MoonraftPluginFails, exp_alerts: []}
-
-  - name: The same codes without a policy
-    interval: 1m
-    input_series:
-      - {series: 'grpc_server_handled_total{job="moonraft",instance="a:2379",grpc_service="etcdserverpb.KV",grpc_method="Put",grpc_code="OK"}', values: '0+100x300'}
-      - {series: 'grpc_server_handled_total{job="moonraft",instance="a:2379",grpc_service="etcdserverpb.KV",grpc_method="Put",grpc_code="ResourceExhausted"}', values: '0+100x300'}
-    alert_rule_test:
-      - eval_time: 30m
-        alertname: MoonraftRequestsFail
-        exp_alerts:
-          - exp_labels: {instance: "a:2379", job: "moonraft", grpc_method: "Put", grpc_service: "etcdserverpb.KV", severity: "warning"}
-            exp_annotations:
-              runbook_url: docs/operating/runbook.md#requests-are-slow-or-fail
-              summary: "a:2379 fails more than 5 % of its Put calls."
 
   - name: Plugins have trouble
     interval: 1m
@@ -576,7 +445,7 @@ tests:
   - name: A member fails to make backups
     interval: 1m
     input_series:
-      - {series: 'moonraft_backup_failures_total{job="moonraft",instance="a:2379"}', values: '0x20 1+1x100'}
+      - {series: 'moonraft_backup_failing{job="moonraft",instance="a:2379"}', values: '1x300'}
     alert_rule_test:
       - eval_time: 1h
         alertname: MoonraftBackupsFail
@@ -671,20 +540,6 @@ tests:
             exp_annotations:
               runbook_url: docs/operating/runbook.md#the-disk-is-filling-up
               summary: "The disk of a:2379 has no room for writes that add data."
-
-  - name: MoonraftDiskFilling waits for 10m
-    interval: 1m
-    input_series:
-      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="disk-filling"}', values: '0x10 1x50'}
-    alert_rule_test:
-      - {eval_time: 19m, alertname: MoonraftDiskFilling, exp_alerts: []}
-      - eval_time: 25m
-        alertname: MoonraftDiskFilling
-        exp_alerts:
-          - exp_labels: {check: "disk-filling", instance: "a:2379", job: "moonraft", severity: "warning"}
-            exp_annotations:
-              runbook_url: docs/operating/runbook.md#the-disk-is-filling-up
-              summary: "The disk of a:2379 is nearly full, or will be soon."
 
   - name: MoonraftNeverCompacted waits for 2h
     interval: 1m
@@ -811,6 +666,104 @@ tests:
             exp_annotations:
               runbook_url: docs/operating/runbook.md#a-watcher-is-stuck
               summary: "A watcher on a:2379 does not catch up."
+
+  - name: MoonraftRequestsFail waits for 5m
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="requests-fail"}', values: '0x10 1x90'}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: MoonraftRequestsFail, exp_alerts: []}
+      - eval_time: 20m
+        alertname: MoonraftRequestsFail
+        exp_alerts:
+          - exp_labels: {check: "requests-fail", instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#requests-are-slow-or-fail
+              summary: "Calls or connections to a:2379 fail."
+
+  - name: MoonraftRequestsSlow waits for 10m
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="requests-slow"}', values: '0x10 1x90'}
+    alert_rule_test:
+      - {eval_time: 20m, alertname: MoonraftRequestsSlow, exp_alerts: []}
+      - eval_time: 25m
+        alertname: MoonraftRequestsSlow
+        exp_alerts:
+          - exp_labels: {check: "requests-slow", instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#requests-are-slow-or-fail
+              summary: "Calls to a:2379 are slow."
+
+  - name: MoonraftLogDiskSlow waits for 10m
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="disk-slow"}', values: '0x10 1x90'}
+    alert_rule_test:
+      - {eval_time: 20m, alertname: MoonraftLogDiskSlow, exp_alerts: []}
+      - eval_time: 25m
+        alertname: MoonraftLogDiskSlow
+        exp_alerts:
+          - exp_labels: {check: "disk-slow", instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#the-disk-is-slow
+              summary: "a:2379 syncs its log slowly."
+
+  - name: MoonraftDatabaseDiskSlow waits for 10m
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="commits-slow"}', values: '0x10 1x90'}
+    alert_rule_test:
+      - {eval_time: 20m, alertname: MoonraftDatabaseDiskSlow, exp_alerts: []}
+      - eval_time: 25m
+        alertname: MoonraftDatabaseDiskSlow
+        exp_alerts:
+          - exp_labels: {check: "commits-slow", instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#the-disk-is-slow
+              summary: "a:2379 commits its database slowly."
+
+  - name: MoonraftFileLargerThanContent waits for 60m
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="file-fragmented"}', values: '0x10 1x90'}
+    alert_rule_test:
+      - {eval_time: 70m, alertname: MoonraftFileLargerThanContent, exp_alerts: []}
+      - eval_time: 75m
+        alertname: MoonraftFileLargerThanContent
+        exp_alerts:
+          - exp_labels: {check: "file-fragmented", instance: "a:2379", job: "moonraft", severity: "info"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#the-file-is-larger-than-its-content
+              summary: "More than half of a:2379's database file is free space."
+
+  - name: MoonraftFastChange waits for 1m
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="fast-change"}', values: '0x10 1x90'}
+    alert_rule_test:
+      - {eval_time: 11m, alertname: MoonraftFastChange, exp_alerts: []}
+      - eval_time: 16m
+        alertname: MoonraftFastChange
+        exp_alerts:
+          - exp_labels: {check: "fast-change", instance: "a:2379", job: "moonraft", severity: "info"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#a-resource-is-near-its-limit-or-changes-fast
+              summary: "a:2379 has lost many keys, or gained many connections, watchers or leases."
+
+  - name: MoonraftNearLimit waits for 5m
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_resource_near_limit{job="moonraft",instance="a:2379",resource="files"}', values: '0x10 1x90'}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: MoonraftNearLimit, exp_alerts: []}
+      - eval_time: 20m
+        alertname: MoonraftNearLimit
+        exp_alerts:
+          - exp_labels: {resource: "files", instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#a-resource-is-near-its-limit-or-changes-fast
+              summary: "a:2379 is near its limit of files, or will be soon."
 
   - name: MoonraftLoginsSlow waits for 10m
     interval: 1m

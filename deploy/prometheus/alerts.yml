@@ -159,16 +159,6 @@ groups:
           summary: "The members differ in a setting that should be the same on all."
           runbook_url: docs/operating/runbook.md#members-have-different-versions-or-settings
 
-      - alert: MoonraftFilesNearlyUsed
-        expr: >
-          process_open_fds{job=~".*(moonraft|etcd).*"} > 0.8 *
-          process_max_fds{job=~".*(moonraft|etcd).*"}
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }} has {{ $value }} files and connections open, close to its limit."
-          runbook_url: docs/operating/runbook.md#too-many-open-files
-
       - alert: MoonraftLogLinesDropped
         expr: increase(moonraft_log_lines_dropped_total[10m]) > 0
         labels: {severity: warning}
@@ -178,23 +168,19 @@ groups:
   - name: moonraft-storage
     rules:
       - alert: MoonraftLogDiskSlow
-        expr: >
-          histogram_quantile(0.99, sum by (job, instance, le)
-          (rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m]))) > 0.5
+        expr: moonraft_check_failing{check="disk-slow"} == 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "1 % of the syncs of {{ $labels.instance }}'s log take {{ humanizeDuration $value }} or more."
+          summary: "{{ $labels.instance }} syncs its log slowly."
           runbook_url: docs/operating/runbook.md#the-disk-is-slow
 
       - alert: MoonraftDatabaseDiskSlow
-        expr: >
-          histogram_quantile(0.99, sum by (job, instance, le)
-          (rate(etcd_disk_backend_commit_duration_seconds_bucket[5m]))) > 0.5
+        expr: moonraft_check_failing{check="commits-slow"} == 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "1 % of the commits of {{ $labels.instance }}'s database take {{ humanizeDuration $value }} or more."
+          summary: "{{ $labels.instance }} commits its database slowly."
           runbook_url: docs/operating/runbook.md#the-disk-is-slow
 
       - alert: MoonraftDiskFull
@@ -205,45 +191,11 @@ groups:
           summary: "The disk of {{ $labels.instance }} has no room for writes that add data."
           runbook_url: docs/operating/runbook.md#the-disk-is-filling-up
 
-      - alert: MoonraftDiskFilling
-        expr: moonraft_check_failing{check="disk-filling"} == 1
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: "The disk of {{ $labels.instance }} is nearly full, or will be soon."
-          runbook_url: docs/operating/runbook.md#the-disk-is-filling-up
-
       - alert: MoonraftNoSpace
         expr: moonraft_alarms{type="NOSPACE"} == 1
         labels: {severity: critical}
         annotations:
           summary: "The alarm NOSPACE stands: nothing can be written but deletes."
-          runbook_url: docs/operating/runbook.md#the-database-is-full
-
-      - alert: MoonraftQuotaNearlyUsed
-        expr: etcd_mvcc_db_total_size_in_use_in_bytes > 0.9 * etcd_server_quota_backend_bytes
-        for: 1m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }} has used more than 90 % of its quota."
-          runbook_url: docs/operating/runbook.md#the-database-is-full
-
-      - alert: MoonraftQuotaSoonUsed
-        expr: >
-          predict_linear(etcd_mvcc_db_total_size_in_use_in_bytes[4h], 4 * 3600) >
-          etcd_server_quota_backend_bytes
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }} will have used its quota in four hours."
-          runbook_url: docs/operating/runbook.md#the-database-is-full
-
-      - alert: MoonraftIndexNearlyFull
-        expr: moonraft_index_size_in_use_bytes > 0.7 * moonraft_index_quota_bytes
-        for: 1m
-        labels: {severity: warning}
-        annotations:
-          summary: "The key index of {{ $labels.instance }} has used more than 70 % of its quota."
           runbook_url: docs/operating/runbook.md#the-database-is-full
 
       - alert: MoonraftNeverCompacted
@@ -255,9 +207,7 @@ groups:
           runbook_url: docs/operating/runbook.md#the-history-is-never-compacted
 
       - alert: MoonraftFileLargerThanContent
-        expr: >
-          etcd_mvcc_db_total_size_in_bytes > 2 * etcd_mvcc_db_total_size_in_use_in_bytes and
-          etcd_mvcc_db_total_size_in_bytes > 512e6
+        expr: moonraft_check_failing{check="file-fragmented"} == 1
         for: 1h
         labels: {severity: info}
         annotations:
@@ -287,7 +237,8 @@ groups:
           runbook_url: docs/operating/runbook.md#a-database-is-damaged
 
       - alert: MoonraftBackupsFail
-        expr: increase(moonraft_backup_failures_total[30m]) > 2
+        expr: moonraft_backup_failing == 1
+        for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot make backups."
@@ -319,6 +270,23 @@ groups:
         annotations:
           summary: "The newest restorable point is {{ $value | humanizeDuration }} old."
           runbook_url: docs/operating/runbook.md#backups-are-missing
+  - name: moonraft-limits
+    rules:
+      - alert: MoonraftNearLimit
+        expr: moonraft_resource_near_limit == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is near its limit of {{ $labels.resource }}, or will be soon."
+          runbook_url: docs/operating/runbook.md#a-resource-is-near-its-limit-or-changes-fast
+
+      - alert: MoonraftFastChange
+        expr: moonraft_check_failing{check="fast-change"} == 1
+        for: 1m
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.instance }} has lost many keys, or gained many connections, watchers or leases."
+          runbook_url: docs/operating/runbook.md#a-resource-is-near-its-limit-or-changes-fast
   - name: moonraft-security
     rules:
       - alert: MoonraftCertificateExpires
@@ -442,7 +410,8 @@ groups:
           runbook_url: docs/operating/runbook.md#the-audit-has-a-gap
 
       - alert: MoonraftFeedBehind
-        expr: moonraft_plugin_event_lag_seconds > 300
+        expr: moonraft_plugin_event_lag_seconds > 60
+        for: 4m
         labels: {severity: warning}
         annotations:
           summary: "The change feed {{ $labels.plugin }} on {{ $labels.instance }} has been behind for 5 minutes."
@@ -514,13 +483,11 @@ groups:
           runbook_url: docs/operating/runbook.md#a-watcher-is-stuck
 
       - alert: MoonraftRequestsSlow
-        expr: >
-          histogram_quantile(0.99, sum by (job, instance, type, le)
-          (rate(etcd_server_request_duration_seconds_bucket{type!="Defragment"}[5m]))) > 0.15
+        expr: moonraft_check_failing{check="requests-slow"} == 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "1 % of the {{ $labels.type }} calls to {{ $labels.instance }} take {{ humanizeDuration $value }} or more."
+          summary: "Calls to {{ $labels.instance }} are slow."
           runbook_url: docs/operating/runbook.md#requests-are-slow-or-fail
 
       - alert: MoonraftLoginsSlow
@@ -532,22 +499,9 @@ groups:
           runbook_url: docs/operating/runbook.md#requests-are-slow-or-fail
 
       - alert: MoonraftRequestsFail
-        expr: >
-          sum by (job, instance, grpc_service, grpc_method) (
-          rate(grpc_server_handled_total{grpc_code=~
-          "Unknown|DeadlineExceeded|Internal|Unavailable|DataLoss|ResourceExhausted|FailedPrecondition"}[5m]))
-          > 0.05 * sum by (job, instance,
-          grpc_service, grpc_method) (rate(grpc_server_handled_total[5m]))
+        expr: moonraft_check_failing{check="requests-fail"} == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} fails more than 5 % of its {{ $labels.grpc_method }} calls."
-          runbook_url: docs/operating/runbook.md#requests-are-slow-or-fail
-
-      - alert: MoonraftProposalsFail
-        expr: rate(etcd_server_proposals_failed_total[15m]) > 1
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }} loses {{ printf \"%.1f\" $value }} writes a second to timeouts or elections."
+          summary: "Calls or connections to {{ $labels.instance }} fail."
           runbook_url: docs/operating/runbook.md#requests-are-slow-or-fail

@@ -268,6 +268,9 @@ package nonisolated struct Moonraftpb_ConsolePeer: Sendable {
   /// Log entries that it lacks. Only the leader knows.
   package var lag: UInt64 = 0
 
+  /// The age of the oldest of them.
+  package var lagSeconds: Float = 0
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -735,7 +738,7 @@ nonisolated extension Moonraftpb_ConsoleBackups: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Moonraftpb_ConsolePeer: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ConsolePeer"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}ID\0\u{1}connected\0\u{1}lag\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}ID\0\u{1}connected\0\u{1}lag\0\u{4}\u{1b}lag_seconds\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -746,6 +749,7 @@ nonisolated extension Moonraftpb_ConsolePeer: SwiftProtobuf.Message, SwiftProtob
       case 1: try { try decoder.decodeSingularUInt64Field(value: &self.id) }()
       case 2: try { try decoder.decodeSingularBoolField(value: &self.connected) }()
       case 3: try { try decoder.decodeSingularUInt64Field(value: &self.lag) }()
+      case 30: try { try decoder.decodeSingularFloatField(value: &self.lagSeconds) }()
       default: break
       }
     }
@@ -761,6 +765,9 @@ nonisolated extension Moonraftpb_ConsolePeer: SwiftProtobuf.Message, SwiftProtob
     if self.lag != 0 {
       try visitor.visitSingularUInt64Field(value: self.lag, fieldNumber: 3)
     }
+    if self.lagSeconds.bitPattern != 0 {
+      try visitor.visitSingularFloatField(value: self.lagSeconds, fieldNumber: 30)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -768,6 +775,7 @@ nonisolated extension Moonraftpb_ConsolePeer: SwiftProtobuf.Message, SwiftProtob
     if lhs.id != rhs.id {return false}
     if lhs.connected != rhs.connected {return false}
     if lhs.lag != rhs.lag {return false}
+    if lhs.lagSeconds != rhs.lagSeconds {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -206,6 +206,14 @@ package nonisolated struct Moonraftpb_Finding: Sendable {
   /// The key or the prefix that it concerns, if any.
   package var key: Data = Data()
 
+  /// An example of the error that clients get. It can name a key.
+  package var detail: String = String()
+
+  /// Findings of one check with the same subject become one, which has the words of the one with the highest weight.
+  package var subject: String = String()
+
+  package var weight: Double = 0
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package nonisolated enum Severity: SwiftProtobuf.Enum, Swift.CaseIterable {
@@ -346,6 +354,17 @@ package nonisolated struct Moonraftpb_MemberDiagnosis: @unchecked Sendable {
     set {_uniqueStorage()._gauges = newValue}
   }
 
+  package var resources: [Moonraftpb_ResourceUse] {
+    get {_storage._resources}
+    set {_uniqueStorage()._resources = newValue}
+  }
+
+  /// Of about the last ten seconds, the most frequent first.
+  package var outcomes: [Moonraftpb_OutcomeRow] {
+    get {_storage._outcomes}
+    set {_uniqueStorage()._outcomes = newValue}
+  }
+
   package var clientUrls: [String] {
     get {_storage._clientUrls}
     set {_uniqueStorage()._clientUrls = newValue}
@@ -444,6 +463,85 @@ package nonisolated struct Moonraftpb_Fingerprint: Sendable {
   package init() {}
 }
 
+package nonisolated struct Moonraftpb_ResourceUse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var name: String = String()
+
+  package var unit: Moonraftpb_ResourceUse.Unit = .count
+
+  package var used: Double = 0
+
+  /// 0 if it has none of its own.
+  package var limit: Double = 0
+
+  /// "user:alice" or "address:192.0.2.1": who holds the most, or has changed it most in the last five minutes.
+  package var largestUser: String = String()
+
+  package var nearLimit: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package nonisolated enum Unit: SwiftProtobuf.Enum, Swift.CaseIterable {
+    package typealias RawValue = Int
+    case count // = 0
+    case bytes // = 1
+    case cores // = 2
+    case UNRECOGNIZED(Int)
+
+    package init() {
+      self = .count
+    }
+
+    package init?(rawValue: Int) {
+      switch rawValue {
+      case 0: self = .count
+      case 1: self = .bytes
+      case 2: self = .cores
+      default: self = .UNRECOGNIZED(rawValue)
+      }
+    }
+
+    package var rawValue: Int {
+      switch self {
+      case .count: return 0
+      case .bytes: return 1
+      case .cores: return 2
+      case .UNRECOGNIZED(let i): return i
+      }
+    }
+
+    // The compiler won't synthesize support with the UNRECOGNIZED case.
+    package static let allCases: [Moonraftpb_ResourceUse.Unit] = [
+      .count,
+      .bytes,
+      .cores,
+    ]
+
+  }
+
+  package init() {}
+}
+
+/// The failed or slow calls of one client with one cause.
+package nonisolated struct Moonraftpb_OutcomeRow: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var client: String = String()
+
+  package var cause: String = String()
+
+  package var perSecond: Double = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
 /// The main figures of a member in a period.
 package nonisolated struct Moonraftpb_MemberFigures: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
@@ -495,6 +593,9 @@ package nonisolated struct Moonraftpb_MemberFigures: Sendable {
   package var watchers: Float = 0
 
   package var diskFreeBytes: Float = 0
+
+  /// Unary calls that have ended with an error.
+  package var failuresPerSecond: Float = 0
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -1044,7 +1145,7 @@ nonisolated extension Moonraftpb_DiagnoseResponse: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Moonraftpb_Finding: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Finding"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}check\0\u{1}severity\0\u{1}members\0\u{1}text\0\u{1}advice\0\u{1}command\0\u{1}runbook\0\u{1}key\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}check\0\u{1}severity\0\u{1}members\0\u{1}text\0\u{1}advice\0\u{1}command\0\u{1}runbook\0\u{1}key\0\u{2}\u{16}detail\0\u{1}subject\0\u{1}weight\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1060,6 +1161,9 @@ nonisolated extension Moonraftpb_Finding: SwiftProtobuf.Message, SwiftProtobuf._
       case 6: try { try decoder.decodeSingularStringField(value: &self.command) }()
       case 7: try { try decoder.decodeSingularStringField(value: &self.runbook) }()
       case 8: try { try decoder.decodeSingularBytesField(value: &self.key) }()
+      case 30: try { try decoder.decodeSingularStringField(value: &self.detail) }()
+      case 31: try { try decoder.decodeSingularStringField(value: &self.subject) }()
+      case 32: try { try decoder.decodeSingularDoubleField(value: &self.weight) }()
       default: break
       }
     }
@@ -1090,6 +1194,15 @@ nonisolated extension Moonraftpb_Finding: SwiftProtobuf.Message, SwiftProtobuf._
     if !self.key.isEmpty {
       try visitor.visitSingularBytesField(value: self.key, fieldNumber: 8)
     }
+    if !self.detail.isEmpty {
+      try visitor.visitSingularStringField(value: self.detail, fieldNumber: 30)
+    }
+    if !self.subject.isEmpty {
+      try visitor.visitSingularStringField(value: self.subject, fieldNumber: 31)
+    }
+    if self.weight.bitPattern != 0 {
+      try visitor.visitSingularDoubleField(value: self.weight, fieldNumber: 32)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1102,6 +1215,9 @@ nonisolated extension Moonraftpb_Finding: SwiftProtobuf.Message, SwiftProtobuf._
     if lhs.command != rhs.command {return false}
     if lhs.runbook != rhs.runbook {return false}
     if lhs.key != rhs.key {return false}
+    if lhs.detail != rhs.detail {return false}
+    if lhs.subject != rhs.subject {return false}
+    if lhs.weight != rhs.weight {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1113,7 +1229,7 @@ nonisolated extension Moonraftpb_Finding.Severity: SwiftProtobuf._ProtoNameProvi
 
 nonisolated extension Moonraftpb_MemberDiagnosis: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MemberDiagnosis"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}ID\0\u{1}name\0\u{3}is_learner\0\u{1}problem\0\u{1}responds\0\u{1}version\0\u{1}state\0\u{1}figures\0\u{1}history\0\u{3}history_step_seconds\0\u{1}settings\0\u{1}metrics\0\u{3}uptime_seconds\0\u{1}gauges\0\u{4}\u{1a}client_urls\0\u{3}client_problem\0\u{1}links\0\u{1}fingerprints\0\u{1}notes\0\u{4}\u{6}own_setting_keys\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}ID\0\u{1}name\0\u{3}is_learner\0\u{1}problem\0\u{1}responds\0\u{1}version\0\u{1}state\0\u{1}figures\0\u{1}history\0\u{3}history_step_seconds\0\u{1}settings\0\u{1}metrics\0\u{3}uptime_seconds\0\u{1}gauges\0\u{2}\u{10}resources\0\u{1}outcomes\0\u{4}\u{9}client_urls\0\u{3}client_problem\0\u{1}links\0\u{1}fingerprints\0\u{1}notes\0\u{4}\u{6}own_setting_keys\0")
 
   fileprivate class _StorageClass {
     var _id: UInt64 = 0
@@ -1131,6 +1247,8 @@ nonisolated extension Moonraftpb_MemberDiagnosis: SwiftProtobuf.Message, SwiftPr
     var _metrics: String = String()
     var _uptimeSeconds: Double = 0
     var _gauges: Dictionary<String,Double> = [:]
+    var _resources: [Moonraftpb_ResourceUse] = []
+    var _outcomes: [Moonraftpb_OutcomeRow] = []
     var _clientUrls: [String] = []
     var _clientProblem: String? = nil
     var _links: [Moonraftpb_Link] = []
@@ -1161,6 +1279,8 @@ nonisolated extension Moonraftpb_MemberDiagnosis: SwiftProtobuf.Message, SwiftPr
       _metrics = source._metrics
       _uptimeSeconds = source._uptimeSeconds
       _gauges = source._gauges
+      _resources = source._resources
+      _outcomes = source._outcomes
       _clientUrls = source._clientUrls
       _clientProblem = source._clientProblem
       _links = source._links
@@ -1198,6 +1318,8 @@ nonisolated extension Moonraftpb_MemberDiagnosis: SwiftProtobuf.Message, SwiftPr
         case 12: try { try decoder.decodeSingularStringField(value: &_storage._metrics) }()
         case 13: try { try decoder.decodeSingularDoubleField(value: &_storage._uptimeSeconds) }()
         case 14: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufDouble>.self, value: &_storage._gauges) }()
+        case 30: try { try decoder.decodeRepeatedMessageField(value: &_storage._resources) }()
+        case 31: try { try decoder.decodeRepeatedMessageField(value: &_storage._outcomes) }()
         case 40: try { try decoder.decodeRepeatedStringField(value: &_storage._clientUrls) }()
         case 41: try { try decoder.decodeSingularStringField(value: &_storage._clientProblem) }()
         case 42: try { try decoder.decodeRepeatedMessageField(value: &_storage._links) }()
@@ -1258,6 +1380,12 @@ nonisolated extension Moonraftpb_MemberDiagnosis: SwiftProtobuf.Message, SwiftPr
       if !_storage._gauges.isEmpty {
         try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufDouble>.self, value: _storage._gauges, fieldNumber: 14)
       }
+      if !_storage._resources.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._resources, fieldNumber: 30)
+      }
+      if !_storage._outcomes.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._outcomes, fieldNumber: 31)
+      }
       if !_storage._clientUrls.isEmpty {
         try visitor.visitRepeatedStringField(value: _storage._clientUrls, fieldNumber: 40)
       }
@@ -1300,6 +1428,8 @@ nonisolated extension Moonraftpb_MemberDiagnosis: SwiftProtobuf.Message, SwiftPr
         if _storage._metrics != rhs_storage._metrics {return false}
         if _storage._uptimeSeconds != rhs_storage._uptimeSeconds {return false}
         if _storage._gauges != rhs_storage._gauges {return false}
+        if _storage._resources != rhs_storage._resources {return false}
+        if _storage._outcomes != rhs_storage._outcomes {return false}
         if _storage._clientUrls != rhs_storage._clientUrls {return false}
         if _storage._clientProblem != rhs_storage._clientProblem {return false}
         if _storage._links != rhs_storage._links {return false}
@@ -1418,9 +1548,108 @@ nonisolated extension Moonraftpb_Fingerprint: SwiftProtobuf.Message, SwiftProtob
   }
 }
 
+nonisolated extension Moonraftpb_ResourceUse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ResourceUse"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{1}unit\0\u{1}used\0\u{1}limit\0\u{3}largest_user\0\u{3}near_limit\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 2: try { try decoder.decodeSingularEnumField(value: &self.unit) }()
+      case 3: try { try decoder.decodeSingularDoubleField(value: &self.used) }()
+      case 4: try { try decoder.decodeSingularDoubleField(value: &self.limit) }()
+      case 5: try { try decoder.decodeSingularStringField(value: &self.largestUser) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self.nearLimit) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 1)
+    }
+    if self.unit != .count {
+      try visitor.visitSingularEnumField(value: self.unit, fieldNumber: 2)
+    }
+    if self.used.bitPattern != 0 {
+      try visitor.visitSingularDoubleField(value: self.used, fieldNumber: 3)
+    }
+    if self.limit.bitPattern != 0 {
+      try visitor.visitSingularDoubleField(value: self.limit, fieldNumber: 4)
+    }
+    if !self.largestUser.isEmpty {
+      try visitor.visitSingularStringField(value: self.largestUser, fieldNumber: 5)
+    }
+    if self.nearLimit != false {
+      try visitor.visitSingularBoolField(value: self.nearLimit, fieldNumber: 6)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Moonraftpb_ResourceUse, rhs: Moonraftpb_ResourceUse) -> Bool {
+    if lhs.name != rhs.name {return false}
+    if lhs.unit != rhs.unit {return false}
+    if lhs.used != rhs.used {return false}
+    if lhs.limit != rhs.limit {return false}
+    if lhs.largestUser != rhs.largestUser {return false}
+    if lhs.nearLimit != rhs.nearLimit {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Moonraftpb_ResourceUse.Unit: SwiftProtobuf._ProtoNameProviding {
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0COUNT\0\u{1}BYTES\0\u{1}CORES\0")
+}
+
+nonisolated extension Moonraftpb_OutcomeRow: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".OutcomeRow"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}client\0\u{1}cause\0\u{3}per_second\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.client) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.cause) }()
+      case 3: try { try decoder.decodeSingularDoubleField(value: &self.perSecond) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.client.isEmpty {
+      try visitor.visitSingularStringField(value: self.client, fieldNumber: 1)
+    }
+    if !self.cause.isEmpty {
+      try visitor.visitSingularStringField(value: self.cause, fieldNumber: 2)
+    }
+    if self.perSecond.bitPattern != 0 {
+      try visitor.visitSingularDoubleField(value: self.perSecond, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Moonraftpb_OutcomeRow, rhs: Moonraftpb_OutcomeRow) -> Bool {
+    if lhs.client != rhs.client {return false}
+    if lhs.cause != rhs.cause {return false}
+    if lhs.perSecond != rhs.perSecond {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
 nonisolated extension Moonraftpb_MemberFigures: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MemberFigures"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}time\0\u{3}requests_per_second\0\u{3}latency_seconds\0\u{3}sync_seconds\0\u{3}follower_lag_entries\0\u{3}cpu_cores\0\u{3}memory_bytes\0\u{3}database_bytes\0\u{1}watchers\0\u{3}disk_free_bytes\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}time\0\u{3}requests_per_second\0\u{3}latency_seconds\0\u{3}sync_seconds\0\u{3}follower_lag_entries\0\u{3}cpu_cores\0\u{3}memory_bytes\0\u{3}database_bytes\0\u{1}watchers\0\u{3}disk_free_bytes\0\u{4}\u{14}failures_per_second\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1438,6 +1667,7 @@ nonisolated extension Moonraftpb_MemberFigures: SwiftProtobuf.Message, SwiftProt
       case 8: try { try decoder.decodeSingularFloatField(value: &self.databaseBytes) }()
       case 9: try { try decoder.decodeSingularFloatField(value: &self.watchers) }()
       case 10: try { try decoder.decodeSingularFloatField(value: &self.diskFreeBytes) }()
+      case 30: try { try decoder.decodeSingularFloatField(value: &self.failuresPerSecond) }()
       default: break
       }
     }
@@ -1478,6 +1708,9 @@ nonisolated extension Moonraftpb_MemberFigures: SwiftProtobuf.Message, SwiftProt
     if self.diskFreeBytes.bitPattern != 0 {
       try visitor.visitSingularFloatField(value: self.diskFreeBytes, fieldNumber: 10)
     }
+    if self.failuresPerSecond.bitPattern != 0 {
+      try visitor.visitSingularFloatField(value: self.failuresPerSecond, fieldNumber: 30)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1492,6 +1725,7 @@ nonisolated extension Moonraftpb_MemberFigures: SwiftProtobuf.Message, SwiftProt
     if lhs.databaseBytes != rhs.databaseBytes {return false}
     if lhs.watchers != rhs.watchers {return false}
     if lhs.diskFreeBytes != rhs.diskFreeBytes {return false}
+    if lhs.failuresPerSecond != rhs.failuresPerSecond {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

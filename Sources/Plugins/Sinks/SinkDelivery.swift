@@ -14,6 +14,7 @@ package final class SinkDelivery: Sendable {
         package var requests: UInt64 = 0
         package var failures: UInt64 = 0
         package var waitingBytes = 0
+        package var capacityBytes = 0
         /// Whether new lines should wait. A sink still accepts a few more.
         package var isFull = false
         /// Why delivery is failing.

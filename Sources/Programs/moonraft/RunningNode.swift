@@ -89,6 +89,7 @@ final class RunningNode {
         try policy.start()
         reloader = Reloader(policy, loaded, logger: logger, bus: node.bus) { set in
             wiring.setPlugins(set)
+            annotations.notePluginReload(at: secondsSince1970())
         }
         sharedPlugins = SharedPlugins(policy, node, logger: logger, runTests: PluginTestRunner.firstFailure) {
             wiring.setPlugins($0)

@@ -65,6 +65,7 @@ final class APILoop {
                 node?.watchTurns()
             }
         }
+        context.loop.outcomes = context.observer.outcomes
         hub.subscribe()
         queues.subscribers.subscribe()
     }
@@ -179,6 +180,7 @@ extension APILoop: LoopReporter {
     func takeObservations() -> LoopObservations {
         LoopObservations(
             load: context.loop.accounts.collect(), slowest: context.observer.takeSlowest(),
+            outcomes: context.observer.outcomes.take(), clients: context.loop.collectUse(),
             watchers: hub.slowest(MemberRecord.maxWatchers), requiresLogin: path.requiresLogin)
     }
 

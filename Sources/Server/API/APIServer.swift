@@ -112,6 +112,7 @@ package final class APIServer: Sendable {
         services = built.withLockedValue { $0 }
         let loops = rpc.loops
         collector.loops.withLock { $0 = loops }
+        collector.checks.withLock { [rpc] in $0.resources.maxConnections = rpc.maxConnections }
     }
 
     /// Begins to record the member's statistics and load. Call it once the node has started.

@@ -32,7 +32,10 @@ extension Moonraftpb_DiagnoseResponse {
 
     /// Removes the names of keys and prefixes. A response never has values.
     package mutating func removeKeys() {
-        for index in findings.indices { findings[index].key = Data() }
+        for index in findings.indices {
+            findings[index].key = Data()
+            findings[index].detail = ""
+        }
         for index in observations.watchers.indices {
             observations.watchers[index].key = Data()
             observations.watchers[index].rangeEnd = Data()
@@ -68,8 +71,11 @@ extension Moonraftpb_DiagnoseResponse {
         for finding in ofCluster + findingsOfMembers(reports) {
             if let same = all.firstIndex(where: {
                 ($0.check, $0.text, $0.key) == (finding.check, finding.text, finding.key)
+                    || (!finding.subject.isEmpty && ($0.check, $0.subject) == (finding.check, finding.subject))
             }) {
-                all[same].members += finding.members.filter { !all[same].members.contains($0) }
+                let names = all[same].members + finding.members.filter { !all[same].members.contains($0) }
+                if finding.weight > all[same].weight { all[same] = finding }
+                all[same].members = names
             } else {
                 all.append(finding)
             }

@@ -18,6 +18,8 @@ extension MemberRecord {
         }
     }
 
+    package var resources: [Moonraftpb_ResourceUse] { ResourceReading.all(of: self).map(\.message) }
+
     /// The names of the checks of a single member.
     package static let checkNames = Topic.all.flatMap(\.checks).compactMap { check -> String? in
         if case .cluster = check.detector { nil } else { check.name }
@@ -34,6 +36,8 @@ extension MemberRecord {
             report.member.gauges[name] = metrics.now.value(name)
         }
         if isStalled { report.member.gauges[Self.stalledGauge] = 1 }
+        report.member.resources = resources
+        report.member.outcomes = outcomes.now
         report.observations.now = load.now.message(limit: Self.reportedRows)
         report.observations.hour = load.hour.message(limit: Self.reportedRows)
         report.observations.watchers = watchers
@@ -57,10 +61,13 @@ extension Topic {
                         $0.severity = check.severity
                         $0.members = symptom.members ?? []
                         $0.text = symptom.text
-                        $0.advice = check.advice
+                        $0.advice = symptom.advice ?? check.advice
                         $0.command = symptom.command ?? check.command
                         $0.runbook = "\(runbook)#\(topic.anchor)"
                         $0.key = symptom.key
+                        $0.detail = symptom.detail
+                        $0.subject = symptom.subject
+                        $0.weight = symptom.weight
                     }
                 }
             }

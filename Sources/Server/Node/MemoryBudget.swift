@@ -12,7 +12,7 @@ package struct MemoryBudget: Equatable, Sendable {
     /// - Parameter bytes: 0 for the limit of the process's cgroup, or else the memory of the machine.
     package init(bytes: Int) {
         let machine = Int(clamping: ProcessInfo.processInfo.physicalMemory)
-        self.bytes = max(Self.minBytes, bytes > 0 ? bytes : min(machine, Self.cgroupLimit() ?? .max))
+        self.bytes = max(Self.minBytes, bytes > 0 ? bytes : min(machine, ControlGroup().memoryLimit ?? .max))
     }
 
     private func part(_ thirtySeconds: Int, atMostMiB ceiling: Int) -> Int {
@@ -49,25 +49,4 @@ package struct MemoryBudget: Equatable, Sendable {
     package var backlog: Int { part(2, atMostMiB: 32) }
     /// One response in the pool that must be built as a whole, and the keys that one range sorts.
     package var builtResponse: Int { part(2, atMostMiB: 256) }
-
-    /// The lowest memory limit of the process's cgroup and its ancestors, in cgroup v2 or v1; nil without one.
-    static func cgroupLimit(read: (String) -> String? = { try? String(contentsOfFile: $0, encoding: .utf8) }) -> Int? {
-        var limits: [Int] = []
-        for line in read("/proc/self/cgroup")?.split(separator: "\n") ?? [] {
-            let fields = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
-            guard fields.count == 3, fields[1].isEmpty || fields[1].split(separator: ",").contains("memory") else {
-                continue
-            }
-            let (root, file) =
-                fields[1].isEmpty
-                ? ("/sys/fs/cgroup", "memory.max") : ("/sys/fs/cgroup/memory", "memory.limit_in_bytes")
-            // A container sees its own cgroup at the root, so the longer paths may not exist.
-            let path = fields[2].split(separator: "/")
-            for depth in 0...path.count {
-                let text = read(([root] + path.prefix(depth).map(String.init) + [file]).joined(separator: "/"))
-                if let limit = text.flatMap({ Int($0.prefix { !$0.isWhitespace }) }) { limits.append(limit) }
-            }
-        }
-        return limits.min()
-    }
 }

@@ -19,7 +19,6 @@ import yaml
 from accounts import FLAGS as CHEAP, password, switch_on
 from cluster import Cluster
 from clusters import accepts, endpoints
-from differential import Pair
 from harness import ROOT, Server, eventually, moonctl_binary, run
 from monitoring import scrape
 from terminals import Terminal
@@ -109,7 +108,7 @@ def test_top_in_a_pipe_prints_once(cluster, whole):
     assert nobody.returncode == 1 and "no member responds" in nobody.stderr
 
 
-def test_top_does_not_call_a_member_down_whose_login_fails(tmp_path, binary):
+def test_top_needs_a_login_but_no_quorum(tmp_path, binary):
     with Cluster(tmp_path, 3, CHEAP, token="top") as cluster:
         cluster.start()
         leader, (last, other) = cluster.wait_leader(), cluster.followers()
@@ -118,27 +117,17 @@ def test_top_does_not_call_a_member_down_whose_login_fails(tmp_path, binary):
         def top(secret, *more):
             return moonctl(endpoints(cluster), "--user", "root:" + secret, "top", "--interval=300ms", *more, check=False)
 
-        eventually(lambda: "3 of 3 members respond   leader unknown" in top("wrong").stdout, 15)
+        eventually(lambda: "authentication failed" in top("wrong").stderr, 15)
 
         leader.kill()
         other.kill()
         eventually(lambda: "1 of 3 members respond   no leader" in top(password("root")).stdout, 20)
         done = top(password("root"), "-o", "json")
-        roles = {member["endpoint"]: member["role"] for member in json.loads(done.stdout)["members"]}
-        assert roles == {last.address: "up", leader.address: "down", other.address: "down"}
-        assert done.returncode == 1 and "a majority" in done.stderr
+        roles = {member["name"]: member["role"] for member in json.loads(done.stdout)["members"]}
+        assert roles == {last.name: "follower", leader.name: "down", other.name: "down"}
 
         other.spawn()
         eventually(lambda: re.search(r"2 of 3 members respond   leader \w+, term", top(password("root")).stdout), 30)
-
-
-def test_top_works_with_etcd(tmp_path):
-    with Pair(tmp_path) as pair:
-        for side in pair.sides:
-            text = moonctl("--endpoints", side.server.address, "top", "--once", "--interval=300ms").stdout
-            member, call = re.search(r"^(m1 .*)$", text, re.M)[1].split(), re.search(r"^(Status .*)$", text, re.M)[1]
-            assert member[1] == "leader" and float(member[2]) > 0 and "MB" in member
-            assert float(call.split()[1]) > 0
 
 
 # ---------------------------------------------------------------------------------------------------------------

@@ -9,12 +9,12 @@ import signal
 import socket
 import tarfile
 import threading
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 
 import grpc
 import pytest
 
-from accounts import BOTH, add_user, bearing, password
+from accounts import BOTH, add_user, bearing, password, token
 from browser import Browser
 from cluster import Cluster
 from console_pages import show, sign_in
@@ -136,6 +136,54 @@ def test_a_healthy_cluster_has_no_finding_and_any_member_shows_the_load_and_the_
 # ----------------------------------------------------------------------------------------------------- the incidents
 
 
+def says(cluster, *parts):
+    """Waits for one finding with all these parts."""
+    eventually(lambda: any(all(part in each for part in parts) for each in doctor(cluster).stdout.split("\n\n")), PATIENCE, 0.5)
+
+
+def test_failing_calls_are_named_with_their_user_their_reason_and_the_change_before_them(cluster):
+    add_app(cluster.start())
+    member = cluster.members[2]
+    with member.client() as root, member.client("app") as app, member.stranger() as stranger:
+        root.call("Auth.UserRevokeRole", name="app", role="app")
+        with repeating(lambda: app.put(b"/app/a"), 0.05):
+            says(cluster, "m3: ", "the user app at 127.0.0.1", "permission denied", "The role app was revoked from app")
+        with repeating(lambda: root.put(b"/policy/json/a", b"{"), 0.05), repeating(lambda: token(stranger, "app", "old"), 0.05):
+            for _ in range(5):
+                with socket.create_connection(member.address.split(":")) as plain:
+                    plain.sendall(b"GET / HTTP/1.1\r\n\r\n")
+                    plain.recv(1)
+            says(cluster, "The plugin key-validation rejects", "the user root", "/policy/json/")
+            says(cluster, "the user app", "authentication failed")
+            says(cluster, "the address 127.0.0.1", "only one side uses TLS")
+
+
+@pytest.mark.long
+def test_the_console_draws_errors_and_does_not_say_healthy_above_them(cluster):
+    with cluster.start().members[1].client() as root, console(cluster) as page:
+        with repeating(lambda: root.put(b"/policy/json/a", b"{"), 0.2):
+            page.wait("/m2 [1-9]/.test(document.querySelectorAll('#charts .values')[1].innerText)", 60)
+            assert "Healthy" not in page.run("document.getElementById('findings').innerText")
+            both_say(cluster, page, "The plugin key-validation rejects")
+
+
+@pytest.mark.long
+def test_leaks_and_a_mass_delete_are_named_with_their_users(cluster):
+    add_app(cluster.start())
+    member = cluster.members[2]
+    with member.client("app") as app, ExitStack() as leaked:
+        for number in range(300):
+            app.put(b"/app/%d" % number)
+        for _ in range(1100):
+            app.call("Lease.LeaseGrant", TTL=600)
+        says(cluster, "The number of leases has risen", "the user app")
+        app.call("KV.DeleteRange", key=b"/app/", range_end=b"/app0")
+        says(cluster, "The number of keys has fallen", "the user app has deleted")
+        for _ in range(250):
+            leaked.enter_context(socket.create_connection(member.address.split(":")))
+        says(cluster, "The number of connections has risen", "the address 127.0.0.1 holds")
+
+
 @pytest.mark.long
 def test_a_slow_disk_on_one_member(cluster, library):  # noqa: F811
     victim = cluster.members[1]
@@ -189,7 +237,7 @@ def test_a_filling_database(cluster):
         member.flags += ["--quota-backend-bytes", str(200 << 20)]
     with cluster.start().members[1].client() as client, console(cluster) as page:
         with repeating(lambda: client.put(b"/key", os.urandom(200_000)), 0.1):
-            both_say(cluster, page, "of its quota of 210 MB", "it will be full in")
+            both_say(cluster, page, "The quota of the database", "of 210 MB", "it will be full in")
 
 
 @pytest.mark.long

@@ -19,7 +19,7 @@ pytestmark = [pytest.mark.skipif(program() is None, reason="no Prometheus: scrip
 
 #: They measure the machine, which may be busy with other tests.
 SPEED = {"MoonraftRequestsSlow", "MoonraftPeersSlow", "MoonraftLogDiskSlow", "MoonraftDatabaseDiskSlow",
-         "MoonraftHeartbeatsLate", "MoonraftClientFloods", "MoonraftClientSlowed", "MoonraftDiskFilling"}
+         "MoonraftHeartbeatsLate", "MoonraftClientFloods", "MoonraftClientSlowed", "MoonraftNearLimit"}
 
 
 def rate(series, labels=""):
@@ -153,7 +153,7 @@ def test_space_alerts_begin_at_the_quota_and_end_with_the_clean_up(tmp_path, bin
                 client.put(b"big%02d" % number, os.urandom(1_000_000))
         eventually(lambda: prometheus.query(FULL), PATIENCE)
         if not IS_ETCD:
-            eventually(lambda: {"MoonraftNoSpace", "MoonraftQuotaNearlyUsed"} <= prometheus.alerts(), PATIENCE)
+            eventually(lambda: {"MoonraftNoSpace", "MoonraftNearLimit"} <= prometheus.alerts(), PATIENCE)
 
         revision = client.delete(b"big04", b"bih").header.revision
         client.compact(revision, physical=True)

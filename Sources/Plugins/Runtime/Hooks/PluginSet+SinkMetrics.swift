@@ -26,6 +26,7 @@ extension PluginSet {
             family("failures_total", .counter, "Attempts that failed and are repeated.") { Double($0.failures) },
             family("waiting_lines", .gauge, "Lines that wait for their receiver.") { Double($0.waiting) },
             family("waiting_bytes", .gauge, "Bytes that wait for their receiver.") { Double($0.waitingBytes) },
+            family("capacity_bytes", .gauge, "The most bytes that may wait.") { Double($0.capacityBytes) },
             family("up", .gauge, "1 while the receiver accepts lines, else 0.") { $0.problem == nil ? 1 : 0 },
         ]
     }

@@ -15,6 +15,8 @@ protocol Backlog: Sendable {
     func clear() -> Int
     /// The number of queued bytes.
     var size: Int { get }
+    /// Above this size, lines are rejected.
+    var maxBytes: Int { get }
     /// Whether new lines should wait.
     var isFull: Bool { get }
     /// Saves the receiver's position, so a restart continues there.
@@ -40,7 +42,7 @@ final class MemoryBacklog: Backlog {
     private static let manyBytes = 8 << 20
     private static let manyLines = 5_000
     /// Above this limit, lines are rejected. A plugin can write many lines about one event.
-    private static let maxBytes = 64 << 20
+    let maxBytes = 64 << 20
     private let state = Mutex(State())
 
     var size: Int { state.withLock { $0.size } }
@@ -48,7 +50,7 @@ final class MemoryBacklog: Backlog {
 
     func append(_ lines: UnsafeRawBufferPointer, count: Int) throws(SinkError) {
         let isAccepted = state.withLock { state in
-            guard state.size + lines.count <= Self.maxBytes || state.size == 0 else { return false }
+            guard state.size + lines.count <= maxBytes || state.size == 0 else { return false }
             state.chunks.append(Array(lines))
             state.size += lines.count
             state.count += count

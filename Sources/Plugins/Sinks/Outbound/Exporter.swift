@@ -88,6 +88,7 @@ final class Exporter: @unchecked Sendable {
         delivery.update {
             change(&$0)
             $0.waitingBytes = backlog.size
+            $0.capacityBytes = backlog.maxBytes
             $0.isFull = backlog.isFull
         }
     }

@@ -18,13 +18,19 @@ struct DefragProgress {
             let http = HTTPExchange(endpoint, tls: options.tls)
             while !Task.isCancelled {
                 let page = try? await http.send("GET", "/metrics", timeout: options.dialTimeout)
-                let metrics = MetricsPage(page?.body ?? [], names: [Self.copied, Self.total])
                 // etcd does not report it. The bar then shows only the time.
-                let copied = metrics.count(Self.copied)
-                bar.move(to: copied ?? 0, of: copied == nil ? nil : metrics.count(Self.total))
+                let copied = Self.gauge(Self.copied, in: page?.body ?? [])
+                bar.move(to: copied ?? 0, of: copied == nil ? nil : Self.gauge(Self.total, in: page?.body ?? []))
                 try? await Task.sleep(for: Self.interval)
             }
         }
+    }
+
+    /// The value of a series without labels on a `/metrics` page.
+    static func gauge(_ name: String, in page: [UInt8]) -> UInt64? {
+        let start = Array("\(name) ".utf8)
+        let line = page.split(separator: UInt8(ascii: "\n")).first { $0.starts(with: start) }
+        return line.flatMap { UInt64(String(decoding: $0.dropFirst(start.count), as: UTF8.self)) }
     }
 
     /// Removes the bar, so that something else can be printed.

@@ -15,6 +15,7 @@ struct DoctorReport: Report {
         for finding in diagnosis.findings {
             lines.append(finding.headline(palette))
             let details = [
+                ("Error:", finding.detail),
                 ("Key:", finding.key.isEmpty ? "" : GoText.quote(Array(finding.key))), ("What to do:", finding.advice),
                 ("Command:", finding.command), ("Runbook:", finding.runbook),
             ]
@@ -73,6 +74,7 @@ extension Moonraftpb_Finding {
         object.set("members", .array(members.map { .string($0) }))
         object.set("text", .string(text))
         if !key.isEmpty { object.set("key", .bytes(key)) }
+        if !detail.isEmpty { object.set("detail", .string(detail)) }
         object.set("advice", .string(advice))
         object.set("command", .string(command))
         object.set("runbook", .string(runbook))

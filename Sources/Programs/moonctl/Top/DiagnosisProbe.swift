@@ -7,14 +7,16 @@ final class DiagnosisProbe: Sendable {
     /// Each poll asks all members.
     private static let shortestInterval = Duration.seconds(1)
 
-    private let result = Mutex<Result<Moonraftpb_DiagnoseResponse, CallError>?>(nil)
+    private let result: Mutex<Result<Moonraftpb_DiagnoseResponse, CallError>>
 
-    /// Nil before the first response.
-    var latest: Result<Moonraftpb_DiagnoseResponse, CallError>? { result.withLock { $0 } }
+    init(_ first: Moonraftpb_DiagnoseResponse) { result = Mutex(.success(first)) }
+
+    var latest: Result<Moonraftpb_DiagnoseResponse, CallError> { result.withLock { $0 } }
 
     func follow(_ client: DiagnosisClient, interval: Duration) {
         Task {
             while true {
+                try? await Task.sleep(for: max(interval, Self.shortestInterval))
                 do throws(CallError) {
                     let response = try await client.diagnose(.init())
                     result.withLock { $0 = .success(response) }
@@ -23,7 +25,6 @@ final class DiagnosisProbe: Sendable {
                     // Asking again would only fill the member's log with denials.
                     if error.code == .unimplemented || error.code == .permissionDenied { return }
                 }
-                try? await Task.sleep(for: max(interval, Self.shortestInterval))
             }
         }
     }

@@ -35,6 +35,30 @@ struct LoadReport {
         load.rows.filter { $0.kind == kind }.sorted { measure.value($0) > measure.value($1) }
     }
 
+    private var outcomes: [(member: String, row: Moonraftpb_OutcomeRow)] {
+        let all = diagnosis.members.flatMap { member in member.outcomes.map { (member: member.name, row: $0) } }
+        return all.sorted { $0.row.perSecond > $1.row.perSecond }
+    }
+
+    private var resources: [(member: String, use: Moonraftpb_ResourceUse)] {
+        diagnosis.members.flatMap { member in member.resources.map { (member.name, $0) } }
+    }
+
+    /// Each resource on the member that has the least left of it.
+    private var resourceRows: [[String]] {
+        func rank(_ use: Moonraftpb_ResourceUse) -> (Double, Int) {
+            (use.limit > 0 ? use.used / use.limit : use.used, use.largestUser.isEmpty ? 0 : 1)
+        }
+        return Dictionary(grouping: resources, by: \.use.name).sorted { $0.key < $1.key }.compactMap { name, all in
+            guard let (member, use) = all.max(by: { rank($0.use) < rank($1.use) }) else { return nil }
+            func text(_ amount: Double) -> String {
+                use.unit == .bytes
+                    ? Quantity.size(amount) : use.unit == .cores ? Quantity.percent(amount) : Quantity.whole(amount)
+            }
+            return [name, member, text(use.used), use.limit > 0 ? text(use.limit) : "-", use.largestUser]
+        }
+    }
+
     func lines(_ palette: Palette) -> [String] {
         func table(_ headings: [String], _ rows: [[String]]) -> [String] {
             rows.isEmpty
@@ -44,7 +68,10 @@ struct LoadReport {
                         String.init)
         }
         let missing = diagnosis.members.filter { !$0.problem.isEmpty }.map(\.name)
-        var lines = ["", palette.paint("Load \(isOfHour ? "in the last hour" : "now"), by \(measure)", .bold)]
+        var lines = table(
+            ["failed or slow", "client", "member", "per s"],
+            outcomes.prefix(Self.shownRows).map { [$1.cause, $1.client, $0, Quantity.number($1.perSecond)] })
+        lines += ["", palette.paint("Load \(isOfHour ? "in the last hour" : "now"), by \(measure)", .bold)]
         if !missing.isEmpty {
             lines.append(palette.paint(Columns.line("Without \(missing.joined(separator: ", "))"), .yellow))
         }
@@ -73,7 +100,7 @@ struct LoadReport {
             diagnosis.observations.watchers.prefix(Self.shownRows).map {
                 [$0.peer, $0.user, $0.member, Self.text($0.key.prefix(48)), "\($0.behind)"]
             })
-        return lines
+        return lines + table(["resource", "member", "used", "limit", "largest user"], resourceRows)
     }
 
     /// The command that shows the keys or the audit behind a row.
@@ -132,6 +159,20 @@ struct LoadReport {
             ])
         }
         all.set("lagging_watchers", .array(watchers))
+        let outcomes = outcomes.map { member, row in
+            object([
+                "member": .string(member), "client": .string(row.client), "cause": .string(row.cause),
+                "per_second": .decimal(row.perSecond),
+            ])
+        }
+        all.set("outcomes", .array(outcomes))
+        let resources = resources.map { member, use in
+            object([
+                "member": .string(member), "name": .string(use.name), "used": .decimal(use.used),
+                "limit": use.limit > 0 ? .decimal(use.limit) : .null, "largest_user": .string(use.largestUser),
+            ])
+        }
+        all.set("resources", .array(resources))
         return .object(all)
     }
 }

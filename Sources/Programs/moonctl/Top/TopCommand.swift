@@ -1,6 +1,8 @@
 import ArgumentParser
 import CMoonraftTerminal
 import Glibc
+import Moonraft
+import MoonraftAdminWire
 
 /// `top`: what the cluster is doing now. A live view on a terminal, a single snapshot otherwise.
 struct TopCommand: ClientCommand {
@@ -21,7 +23,7 @@ struct TopCommand: ClientCommand {
     private static let shortestInterval = Duration.milliseconds(200)
 
     @Flag(help: "Print one view and exit, as without a terminal.") var once = false
-    @Option(help: "Time between two samples of the members. (default: 2s)", transform: GoDuration.parse)
+    @Option(help: "Time between two updates of the live view. (default: 2s)", transform: GoDuration.parse)
     var interval = Duration.seconds(2)
     @Option(help: "What ranks users, addresses, prefixes and plugins.") var by = LoadReport.Measure.requests
     @Flag(help: "Show the load of the last hour, instead of the last ten seconds.") var hour = false
@@ -30,30 +32,25 @@ struct TopCommand: ClientCommand {
     func run() async throws(CommandError) {
         let session = try Session(self, printing: TopReport.self)
         let interval = max(Self.shortestInterval, interval)
-        // Prompts for a password, if one is needed, before all members are polled at once.
-        let probe = ClusterProbe(session.options, interval: interval)
-        for endpoint in session.endpoints { probe.follow(endpoint) }
-        let isLive = !once && session.options.format == .simple && Screen.isPossible
-        let doctor = DiagnosisProbe()
-        doctor.follow(DiagnosisClient(session.options, endpoints: session.endpoints), interval: interval)
-        if isLive { return await watch(probe, doctor, session, interval) }
-
-        // Rates need two samples of each member.
-        let deadline = ContinuousClock.now + interval * 3 + session.options.commandTimeout
-        try? await Task.sleep(for: interval)
-        while ContinuousClock.now < deadline, !probe.state.values.allSatisfy(\.isReady) || doctor.latest == nil {
-            try? await Task.sleep(for: .milliseconds(50))
+        let client = DiagnosisClient(session.options, endpoints: session.endpoints)
+        let first: Moonraftpb_DiagnoseResponse
+        do { first = try await client.diagnose(.init()) } catch { throw CommandError(.error, Self.explain(error)) }
+        guard !once, session.options.format == .simple, Screen.isPossible else {
+            return try session.print(TopReport(first, measure: by, isOfHour: hour))
         }
-        let overview = ClusterOverview(probe.state)
-        try session.print(TopReport(overview: overview, diagnosis: doctor.latest, measure: by, isOfHour: hour))
-        if overview.members.allSatisfy({ $0.role == .down }) { throw CommandError(.error, "no member responds") }
-        if overview.members.allSatisfy({ $0.role == .down || $0.role == .up }) {
-            throw CommandError(.error, "no member reports its state. A login needs a valid user and a majority")
-        }
+        let probe = DiagnosisProbe(first)
+        probe.follow(client, interval: interval)
+        await watch(probe, session, interval)
     }
 
-    private func watch(_ probe: ClusterProbe, _ doctor: DiagnosisProbe, _ session: Session, _ interval: Duration) async
-    {
+    private static func explain(_ error: CallError) -> String {
+        if error.mayLackQuorum { return "no member responds: \(error.clientText)" }
+        guard error.code == .unimplemented || error.code == .permissionDenied else { return error.clientText }
+        return
+            "\(error.clientText). top is for the administrators of a Moonraft cluster; try `moonctl endpoint status --cluster`"
+    }
+
+    private func watch(_ probe: DiagnosisProbe, _ session: Session, _ interval: Duration) async {
         guard let screen = Screen() else { return }
         let context = session.options.context.map { "   context \($0.name)" } ?? ""
         var shown = ContinuousClock.now - interval
@@ -63,15 +60,15 @@ struct TopCommand: ClientCommand {
         while true {
             let now = ContinuousClock.now
             let isResized = screen.size != size
-            // Until the first responses are there, every moment counts.
-            let isWaiting = probe.state.values.contains { !$0.isReady }
-            if now - shown >= (isWaiting ? Self.shortestInterval : interval) || isResized {
+            if now - shown >= interval || isResized {
                 shown = now
                 size = screen.size
-                let overview = ClusterOverview(probe.state)
-                var lines = TopReport(
-                    overview: overview, diagnosis: doctor.latest, measure: measure, isOfHour: isOfHour
-                ).lines(.output)
+                var lines: [String] =
+                    switch probe.latest {
+                    case .success(let diagnosis):
+                        TopReport(diagnosis, measure: measure, isOfHour: isOfHour).lines(.output)
+                    case .failure(let error): [Palette.output.paint(Columns.line(Self.explain(error)), .red)]
+                    }
                 lines.insert(
                     Palette.output.paint("moonctl top\(context)   q: quit   b: rank by   h: now or last hour", .faint),
                     at: 0)

@@ -1,4 +1,3 @@
-import Moonraft
 import MoonraftAdminWire
 import MoonraftBase
 import MoonraftProgress
@@ -7,14 +6,12 @@ import MoonraftProgress
 struct TopReport: Report {
     static var formats: Set<OutputFormat> { [.simple, .json, .table] }
 
-    let overview: ClusterOverview
-    /// Nil before the first response.
-    var diagnosis: Result<Moonraftpb_DiagnoseResponse, CallError>?
-    var measure = LoadReport.Measure.requests
-    var isOfHour = false
+    private let overview: ClusterOverview
+    private let load: LoadReport
 
-    private var load: LoadReport? {
-        (try? diagnosis?.get()).map { LoadReport(diagnosis: $0, measure: measure, isOfHour: isOfHour) }
+    init(_ diagnosis: Moonraftpb_DiagnoseResponse, measure: LoadReport.Measure = .requests, isOfHour: Bool = false) {
+        overview = ClusterOverview(diagnosis)
+        load = LoadReport(diagnosis: diagnosis, measure: measure, isOfHour: isOfHour)
     }
 
     func simple(_ output: inout Output, _ style: OutputStyle) {
@@ -23,26 +20,23 @@ struct TopReport: Report {
 
     // MARK: Lines
 
-    /// More than this share of the quota, or this age of a lag, has a colour.
-    private static let highShare = 0.8
-    private static let longLag = 5.0
     private static let shownFindings = 3
 
     func lines(_ palette: Palette) -> [String] {
         let members = overview.members
         let up = members.count { $0.role != .down }
         let leader = members.first { $0.role == .leader }
-        var head = "Cluster \(overview.clusterID.hexadecimal)   revision \(overview.revision)"
-        if let keys = overview.keys { head += "   keys \(keys)" }
-        var lines = [head]
+        var lines = [
+            "Cluster \(overview.clusterID.hexadecimal)   revision \(overview.revision)   keys \(overview.keys)"
+        ]
         let count = "\(up) of \(members.count) members respond"
-        let noLeader: String = overview.hasUnknownLeader ? "leader unknown" : palette.paint("no leader", .red)
+        let noLeader: String = palette.paint("no leader", .red)
         lines.append(
             (up < members.count ? palette.paint(count, .red) : count) + "   "
                 + (leader.map { "leader \($0.name), term \(overview.term)" } ?? noLeader))
         for alarm in overview.alarms { lines.append(palette.paint("Alarm: \(alarm)", .red)) }
         if let backups = overview.backups { lines.append(Self.line(backups, palette)) }
-        let findings = load?.diagnosis.findings ?? []
+        let findings = load.diagnosis.findings
         lines += findings.prefix(Self.shownFindings).map { $0.headline(palette) }
         if !findings.isEmpty {
             lines.append(palette.paint("`moonctl doctor` lists all findings, and says what to do", .faint))
@@ -54,34 +48,21 @@ struct TopReport: Report {
                 "MEMORY", "SYNC",
             ],
             members.map { Self.row($0, palette) }, palette)
-        lines += load?.lines(palette) ?? []
-        for (title, works, failures) in [("CALL", overview.calls, "FAIL/S"), ("PLUGIN", overview.hooks, "DENY/S")] {
-            if works.isEmpty { continue }
+        if !overview.calls.isEmpty {
             lines.append("")
             lines += Self.grid(
-                [title, "PER S", "MEAN", "99 %", failures, "BUSY"],
-                works.map { work in
-                    [
-                        Cell(work.name), Cell(Quantity.number(work.perSecond)),
-                        Cell(work.slowSeconds > 0 ? Quantity.latency(work.meanSeconds) : nil),
-                        Cell(work.slowSeconds > 0 ? Quantity.latency(work.slowSeconds) : nil),
-                        Cell(Quantity.number(work.failuresPerSecond), work.failuresPerSecond > 0 ? .yellow : nil),
-                        Cell(work.slowSeconds > 0 ? Quantity.percent(work.load) : nil),
-                    ]
-                }, palette)
+                ["CALL", "PER S", "MEAN", "99 %", "FAIL/S", "BUSY"], overview.calls.map(Self.row), palette)
         }
-        if overview.slowCalls > 0 {
-            lines.append("")
-            lines.append(
-                palette.paint(
-                    "\(Quantity.number(overview.slowCalls)) slow calls per second. The logs of the members name them",
-                    .yellow))
-        }
-        // etcd has no diagnosis, and a member that is down has its line above.
-        if case .failure(let error) = diagnosis, error.code != .unimplemented, !error.mayLackQuorum {
-            lines += ["", palette.paint("Findings and load are not shown: \(error.clientText)", .faint)]
-        }
-        return lines
+        return lines + load.lines(palette)
+    }
+
+    private static func row(_ work: ClusterOverview.Work) -> [Cell] {
+        [
+            Cell(work.name), Cell(Quantity.number(work.perSecond)), Cell(Quantity.latency(work.meanSeconds)),
+            Cell(Quantity.latency(work.slowSeconds)),
+            Cell(Quantity.number(work.failuresPerSecond), work.failuresPerSecond > 0 ? .yellow : nil),
+            Cell(Quantity.percent(work.load)),
+        ]
     }
 
     private static func line(_ backups: ClusterOverview.Backups, _ palette: Palette) -> String {
@@ -107,7 +88,7 @@ struct TopReport: Report {
     }
 
     private static func row(_ member: ClusterOverview.Member, _ palette: Palette) -> [Cell] {
-        let name = Cell(member.name.isEmpty ? member.endpoint : member.name)
+        let name = Cell(member.name)
         if member.role == .down { return [name, Cell("down: " + member.failure, .red)] }
         if member.role == .up { return [name, Cell("up, but reports nothing: " + member.failure, .yellow)] }
         let share = member.quotaBytes > 0 ? Double(member.usedBytes) / Double(member.quotaBytes) : nil
@@ -121,8 +102,8 @@ struct TopReport: Report {
             name, Cell(member.role.rawValue, member.role == .leader ? .bold : nil),
             Cell(member.requestsPerSecond.map(Quantity.number)), Cell(ByteSize.text(member.fileBytes)),
             Cell(ByteSize.text(member.usedBytes)),
-            Cell(share.map(Quantity.percent), (share ?? 0) > highShare ? .red : nil),
-            Cell(lag, (member.lagSeconds ?? 0) > longLag ? .yellow : nil), Cell(member.connections.map { "\($0)" }),
+            Cell(share.map(Quantity.percent), member.isNearQuota ? .red : nil),
+            Cell(lag, member.isBehind ? .yellow : nil), Cell(member.connections.map { "\($0)" }),
             Cell(member.watchers.map { "\($0)" }), Cell(behind, (member.slowWatchers ?? 0) > 0 ? .yellow : nil),
             Cell(member.processor.map(Quantity.percent)),
             Cell(member.memoryBytes.map(ByteSize.text)),
@@ -159,7 +140,7 @@ struct TopReport: Report {
             headings: ["member", "role", "requests/s", "db", "in use", "lag", "watchers", "error"],
             rows: overview.members.map { member in
                 [
-                    member.name.isEmpty ? member.endpoint : member.name, member.role.rawValue,
+                    member.name, member.role.rawValue,
                     member.requestsPerSecond.map(Quantity.number) ?? "", ByteSize.text(member.fileBytes),
                     ByteSize.text(member.usedBytes), member.lagEntries.map { "\($0)" } ?? "",
                     member.watchers.map { "\($0)" } ?? "", member.failure,
@@ -172,7 +153,7 @@ struct TopReport: Report {
         object.set("cluster_id", .id(overview.clusterID))
         object.set("revision", .integer(overview.revision))
         object.set("raft_term", .unsigned(overview.term))
-        object.set("keys", overview.keys.map { .unsigned($0) } ?? .null)
+        object.set("keys", .unsigned(overview.keys))
         object.set("alarms", .array(overview.alarms.map { .string($0) }))
         if let backups = overview.backups {
             var fields = JSONObject()
@@ -183,14 +164,10 @@ struct TopReport: Report {
             fields.set("failing", .array(backups.failing.map { .string($0) }))
             object.set("backups", .object(fields))
         }
-        object.set("slow_calls_per_second", .decimal(overview.slowCalls))
         object.set("members", .array(overview.members.map(Self.json)))
         object.set("calls", .array(overview.calls.map(Self.json)))
-        object.set("plugins", .array(overview.hooks.map(Self.json)))
-        if let load {
-            object.set("findings", .array(load.diagnosis.findings.map(\.json)))
-            object.set("load", load.json)
-        }
+        object.set("findings", .array(load.diagnosis.findings.map(\.json)))
+        object.set("load", load.json)
         return .object(object)
     }
 
@@ -199,7 +176,7 @@ struct TopReport: Report {
         object.set("name", .string(work.name))
         object.set("per_second", .decimal(work.perSecond))
         object.set("mean_seconds", .decimal(work.meanSeconds))
-        object.set("p99_seconds", .decimal(work.slowSeconds))
+        object.set("p99_seconds", work.slowSeconds.isFinite ? .decimal(work.slowSeconds) : .null)
         object.set("failures_per_second", .decimal(work.failuresPerSecond))
         return .object(object)
     }
@@ -210,7 +187,6 @@ struct TopReport: Report {
         var object = JSONObject()
         object.set("ID", .id(member.id))
         object.set("name", .string(member.name))
-        object.set("endpoint", .string(member.endpoint))
         object.set("role", .string(member.role.rawValue))
         object.set("error", .string(member.failure))
         object.set("version", .string(member.version))

@@ -10,6 +10,7 @@ import NIOCore
 
 /// Checks the finished calls of one event loop.
 final class RequestObserver {
+    let outcomes = OutcomeCounter()
     private let logEvent: LogEventHandler
     private let slow: TimeAmount
     /// Whether to read the clock. The loop's cached time is precise enough unless the limit is very low.
@@ -92,9 +93,7 @@ private struct SlowCall {
 
     var message: Moonraftpb_SlowCall {
         let took = Duration(took)
-        // The rest of a read is the time in the store.
-        let isRead = method == .range || (method == .txn && steps[.replication] == .zero)
-        let all = CallStep.allCases.map { ($0.name, steps[$0]) } + [(isRead ? "read" : "other", took - steps.total)]
+        let all = steps.named(of: method, took: took)
         return .with {
             $0.time = endedAt.wholeMilliseconds
             $0.method = method.name

@@ -77,7 +77,9 @@ struct ConsoleStatistics {
             var row = Moonraftpb_ConsolePeer()
             row.id = peer.id.rawValue
             row.connected = peer[.isActive] == 1
-            row.lag = lags.first { $0.member == peer.id }?.entries ?? 0
+            let lag = lags.first { $0.member == peer.id }
+            row.lag = lag?.entries ?? 0
+            row.lagSeconds = lag?.since.map { Float(max(0, (Instant.now - $0).inSeconds)) } ?? 0
             return row
         }
     }

@@ -25,6 +25,8 @@ protocol LoopReporter: AnyObject {
 struct LoopObservations: Sendable {
     let load: [LoadAccounts.Entry]
     let slowest: [Moonraftpb_SlowCall]
+    let outcomes: [Outcome]
+    let clients: [(name: String, use: ClientUse)]
     let watchers: [Moonraftpb_LaggingWatcher]
     let requiresLogin: Bool
 }
@@ -35,6 +37,7 @@ final class MetricsCollector: Sendable {
     struct CheckResults {
         var failing: Set<String> = []
         var disk: (free: UInt64, size: UInt64)?
+        var resources = ResourceMetrics()
         var sampledAt = Instant.now
     }
 
@@ -99,6 +102,7 @@ final class MetricsCollector: Sendable {
         MetricsEndpoint.write(
             node: node, options: options, loops: loops, sharedCounters: sharedCounters, peers: peers(), to: &out)
         let results = checks.withLock { $0 }
+        results.resources.write(node, to: &out)
         out.family(
             "moonraft_check_failing", .gauge, "Whether this check of `moonctl doctor` finds something on the member.")
         for name in MemberRecord.checkNames {

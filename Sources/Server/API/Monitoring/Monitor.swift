@@ -91,7 +91,12 @@ final class Monitor: Sendable {
             }
             if sampledAt - checkedAt >= Self.checkInterval {
                 checkedAt = sampledAt
-                collector.checks.withLock { $0.failing = Set(record.findings.map(\.check)) }
+                let failing = Set(record.findings.map(\.check))
+                let uses = record.resources
+                collector.checks.withLock {
+                    $0.failing = failing
+                    $0.resources.uses = uses
+                }
             }
             for case let query? in waiting {
                 query.promise.succeed(.with { $0.diagnosis = report(query.request, record, statistics, loops) })
@@ -108,8 +113,12 @@ final class Monitor: Sendable {
         let loops = collector.sampleLoops { ($0.userState as? any LoopReporter)?.takeObservations() }
         let observations = loops.compactMap(\.more)
         let disk = DiskSpace.usage(node.options.dataDirectory)
+        let processorLimit = ControlGroup().processorLimit
+        let anonymousBytes = ControlGroup().anonymousBytes
         collector.checks.withLock {
             $0.disk = disk
+            $0.resources.processorLimit = processorLimit
+            $0.resources.anonymousBytes = anonymousBytes
             $0.sampledAt = .now
         }
 
@@ -117,6 +126,8 @@ final class Monitor: Sendable {
         sample.metrics = Exposition.snapshot { collector.writeOwn(loops.map(\.statistics), to: &$0) }
         sample.load = observations.flatMap(\.load)
         sample.slowest = observations.flatMap(\.slowest)
+        sample.outcomes = observations.flatMap(\.outcomes)
+        sample.clients = observations.flatMap(\.clients)
         sample.watchers = observations.flatMap(\.watchers)
         sample.facts = options.diagnosis.facts
         if observations.contains(where: \.requiresLogin) { sample.facts.openClientURLs = [] }

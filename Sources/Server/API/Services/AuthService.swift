@@ -73,6 +73,8 @@ final class AuthService {
     private func logIn(_ request: Request, _ login: Etcdserverpb_AuthenticateRequest, attempts: Int) {
         let auth = context.node.auth
         let name = AuthName(login.name)
+        // Another name could be a password in the wrong field.
+        if auth.users[name] != nil { request.call.userState = OutcomeCounter.Login(user: login.name) }
         passwords.check(login.password, of: name, in: auth, for: request.call) { [self] result in
             do {
                 if try result.get() { return signIn(request, login, auth.revision, attempts: attempts) }

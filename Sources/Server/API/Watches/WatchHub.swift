@@ -126,6 +126,7 @@ final class WatchHub {
     func add(_ watcher: Watcher, key: [UInt8], rangeEnd: [UInt8]) {
         activate()
         if watcher.variant.withPrevious { previousCount += 1 }
+        watcher.stream.client.use.watchers += 1
         watcher.stream.memory?.add(Self.watcherBytes + key.count + rangeEnd.count, as: .subscriptions)
         watcher.token = key.withUnsafeBytes { key in
             rangeEnd.withUnsafeBytes { all.add(key: key, rangeEnd: $0, watcher) }
@@ -142,6 +143,7 @@ final class WatchHub {
         move(watcher, to: .detached)
         if let range = group(of: watcher) {
             if watcher.variant.withPrevious { previousCount -= 1 }
+            watcher.stream.client.use.watchers -= 1
             watcher.stream.memory?.add(
                 -(Self.watcherBytes + range.key.count + range.rangeEnd.count), as: .subscriptions)
         }

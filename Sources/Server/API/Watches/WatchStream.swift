@@ -97,7 +97,7 @@ final class WatchStream: CallHandler, WatcherStream {
                 if rejection == .invalidToken, path.accessReview?.hasOutlivedCredential(call) == true {
                     endAccess(.invalidToken)
                 } else if let rejection {
-                    rejectCreation((admitted.trail?.shown(rejection) ?? rejection).description)
+                    rejectCreation(admitted.trail?.shown(rejection) ?? rejection)
                 } else {
                     create(request, for: admitted.caller)
                 }
@@ -115,7 +115,7 @@ final class WatchStream: CallHandler, WatcherStream {
         if isClosed { return }
         // Permissions may have changed while the plugins ran.
         if let status = path.access.rejection(ofWatch: request.firstKey, request.rangeEnd, by: caller) {
-            return rejectCreation(status.description)
+            return rejectCreation(status)
         }
         let key = request.firstKey
         if request.startRevision < 0 {
@@ -161,8 +161,11 @@ final class WatchStream: CallHandler, WatcherStream {
         if request.progressNotify { startProgressTimer() }
     }
 
+    private func rejectCreation(_ status: RPCStatus) { rejectCreation(status.description, countedAs: status) }
+
     /// Rejects a watcher but keeps the stream open. The response says `created` and `canceled` and has id −1.
-    private func rejectCreation(_ reason: String) {
+    private func rejectCreation(_ reason: String, countedAs status: RPCStatus? = nil) {
+        context.observer.outcomes.note(call, status ?? RPCStatus(.invalidArgument, reason))
         respond(revision: context.node.store.currentRevision) { writer in
             writer.int64(2, -1)
             writer.bool(3, true)
@@ -272,6 +275,7 @@ final class WatchStream: CallHandler, WatcherStream {
             key: key, revision: watcher.nextRevision, compactRevision: revision, user: watcher.caller?.user.text ?? "",
             client: peer)
         context.node.report(.watchCompacted(ended))
+        context.observer.outcomes.note(call, RPCStatus(ApplyError.compacted))
         watchers[watcher.id] = nil
         endedIDs.insert(watcher.id)
         hub.remove(watcher)
@@ -294,6 +298,7 @@ final class WatchStream: CallHandler, WatcherStream {
 
     func cancel(_ watcher: Watcher, _ reason: RPCStatus) {
         guard watchers.removeValue(forKey: watcher.id) != nil else { return }
+        context.observer.outcomes.note(call, reason)
         hub.remove(watcher)
         forgetEndedWatchers()
         respond(revision: context.node.store.currentRevision) { writer in

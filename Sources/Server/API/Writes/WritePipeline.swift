@@ -249,7 +249,21 @@ final class WritePipeline: ResponseWaiter, @unchecked Sendable {
         return true
     }
 
+    /// Lets a diagnosis name who fills the database, leaks leases or deletes keys.
+    private func chargeClient(for result: ApplyResult) {
+        let call = request.call
+        call.client.use.writtenBytes &+= entry.count
+        if call.method == Method.put.id { return }
+        if call.method == Method.leaseGrant.id { call.client.use.grantedLeases += 1 }
+        if call.method == Method.leaseRevoke.id { call.client.use.grantedLeases -= 1 }
+        // A delete can have millions of events, so the last one speaks for all.
+        if let events = result.events?.events, events.last?.isDelete == true {
+            call.client.use.deletedKeys += events.count
+        }
+    }
+
     private func succeed(_ result: ApplyResult, at position: Request.LogPosition) {
+        chargeClient(for: result)
         switch recipient {
         case .client(let showsRevision, let body):
             request.respond(

@@ -5,6 +5,7 @@ import { clock, count, latency, moment, percent, rate, size } from "./format.js"
 
 const figures = [
   { name: "Requests per second", field: "requests_per_second", text: rate },
+  { name: "Errors per second", field: "failures_per_second", text: rate },
   { name: "Latency, 99 %", field: "latency_seconds", text: latency, isOptional: true },
   { name: "Disk sync, 99 %", field: "sync_seconds", text: latency, isOptional: true },
   { name: "Follower lag in entries, by leader", field: "follower_lag_entries", text: rate, isOptional: true },

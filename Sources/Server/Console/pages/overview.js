@@ -63,16 +63,26 @@ function showFindings(findings) {
   // A command stays while somebody selects or copies it.
   if (list.contains(document.activeElement) || (!getSelection().isCollapsed && getSelection().containsNode(list, true))) return;
   const levels = { CRITICAL: ["Critical", "bad"], WARNING: ["Warning", "warn"], INFO: ["Info", "accent"] };
-  const items = findings.map(({ severity = "INFO", members, text, key, advice, command, runbook }) =>
+  const items = findings.map(({ severity = "INFO", members, text, detail, key, advice, command, runbook }) =>
     element(
       "li",
       {},
       element("p", {}, badge(...(levels[severity] ?? levels.WARNING)), " ", element("strong", {}, members ? `${members.join(", ")}: ` : "", text), " ",
         key && element("a", { href: keyAddress("in", fromBase64(key)) }, element("code", {}, show(fromBase64(key))))),
+      detail && element("p", {}, element("code", {}, detail)),
       element("p", {}, advice, " ", element("span", { class: "hint" }, `See ${runbook}.`)),
       command && commandBox(command.replace(/moonctl (.+?)(?=; | && |$)/g, (_, words) => moonctl(words))),
     ));
-  replace(list, items.length ? items : element("li", {}, badge("Healthy", "good"), " The checks have found nothing."));
+  replace(list, items.length ? items : element("li", {}, verdict(diagnosis.latest.members.map((member) => member.state)), " The checks have found nothing."));
+}
+
+/** A few errors are no finding, but "Healthy" must not stand above them, whether they are in the figures or in the chart. */
+function verdict(states) {
+  const known = states.filter(Boolean);
+  if (known.some((state) => state.calls?.some((call) => call.failed > 0))) return badge("Some calls fail", "warn");
+  const drawnMembers = (diagnosis.past?.members ?? []).filter((member) => known.some((state) => state.header.member_id === member.ID));
+  const hadErrors = drawnMembers.some((member) => member.history?.some((point) => point.failures_per_second > 0));
+  return badge(hadErrors ? "No errors now" : "Healthy", "good");
 }
 
 /** @param states the statistics of one or more members. */
@@ -196,7 +206,7 @@ function condition(member, report, own, leader) {
   // A busy leader is always a few entries ahead.
   if (lag > 5000) return badge(`${count(lag)} entries behind`, "warn");
   const findings = (diagnosis.latest?.findings ?? []).filter((finding) => finding.severity && finding.members?.includes(report?.name));
-  return findings.length ? badge(plural(findings.length, "finding"), "warn") : badge("Healthy", "good");
+  return findings.length ? badge(plural(findings.length, "finding"), "warn") : verdict([report?.state ?? (isOwn && own)]);
 }
 
 function work(figures) {

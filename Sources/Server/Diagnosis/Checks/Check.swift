@@ -36,8 +36,13 @@ struct Symptom: ExpressibleByStringInterpolation {
     /// The members that it concerns, if not the one that has seen it.
     var members: [String]?
     var key = Data()
-    /// Replaces the command of the check.
+    /// Replace the command and the advice of the check.
     var command: String?
+    var advice: String?
+    /// As in a `Finding`.
+    var detail = ""
+    var subject = ""
+    var weight = 0.0
 
     init(_ text: String, members: [String]? = nil, key: Data = Data(), command: String? = nil) {
         self.text = text
@@ -75,7 +80,7 @@ struct Topic: Sendable {
     static let runbook = "docs/operating/runbook.md"
 
     /// Findings of one severity appear in this order: causes before their effects.
-    static let all = members + storage + security + plugins + clients
+    static let all = members + storage + limits + security + plugins + clients
 
     let title: String
     /// The errors and the alerts of etcd's mixin that also lead here, in Markdown.

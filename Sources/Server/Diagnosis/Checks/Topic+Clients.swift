@@ -97,28 +97,15 @@ extension Topic {
                         """,
                     command: "moonctl top",
                     detector: .member { member in
-                        guard let calls = member.minute.requestDurations,
-                            calls.count(above: 0.25) >= max(10, calls.count / 100)
-                        else { return [] }
-                        return [
-                            "The slowest 1 % of the requests take \(Quantity.latency(calls.quantile(0.99) ?? 0)) or more.\(member.busiest)"
-                        ]
+                        member.outcomes.incidents.filter { $0.cause == .slow }.map {
+                            $0.symptom(on: member, member.busiest)
+                        }
                     },
                     alerts: [
                         Alert(
-                            "MoonraftRequestsSlow", .warning, for: "10m",
-                            """
-                            histogram_quantile(0.99, sum by (job, instance, type, le)
-                            (rate(etcd_server_request_duration_seconds_bucket{type!="Defragment"}[5m]))) > 0.15
-                            """,
-                            summary:
-                                """
-                                1 % of the {{ $labels.type }} calls to {{ $labels.instance }} take {{ \
-                                humanizeDuration $value }} or more.
-                                """)
+                            "MoonraftRequestsSlow", .warning, for: "10m", Alert.failing("requests-slow"),
+                            summary: "Calls to {{ $labels.instance }} are slow.")
                     ]),
-                // A policy rejects requests with ResourceExhausted and FailedPrecondition, too. So the alert does not count
-                // these two codes on a member whose plugins have rejected a request.
                 Check(
                     name: "logins-slow", severity: .warning,
                     advice:
@@ -141,51 +128,15 @@ extension Topic {
                     ]),
                 Check(
                     name: "requests-fail", severity: .warning,
-                    advice: "The runbook says what each code means.",
+                    advice: "Mend the client, unless another finding names the cause. The runbook explains the errors.",
                     command: "moonctl top",
                     detector: .member { member in
-                        let codes = member.minute.increases("grpc_server_handled_total", by: "grpc_code") {
-                            // A client that waits for a lock may give up.
-                            $0["grpc_type"] == "unary" && !["Lock", "Campaign"].contains($0["grpc_method"])
-                        }
-                        let all = codes.values.reduce(0, +)
-                        let faults = ["Unknown", "DeadlineExceeded", "Internal", "Unavailable", "DataLoss"]
-                        return codes.filter { faults.contains($0.key) && $0.value >= max(10, all / 20) }.map {
-                            "\(Quantity.percent($0.value / all)) of the requests of the last minute have failed with \($0.key)."
-                        }
+                        member.outcomes.incidents.filter { $0.cause != .slow }.map { $0.symptom(on: member) }
                     },
                     alerts: [
                         Alert(
-                            "MoonraftRequestsFail", .warning, for: "5m",
-                            """
-                            sum by (job, instance, grpc_service, grpc_method) (
-                            rate(grpc_server_handled_total{grpc_code=~
-                            "Unknown|DeadlineExceeded|Internal|Unavailable|DataLoss|ResourceExhausted|FailedPrecondition"}[5m]))
-                            > 0.05 * sum by (job, instance,
-                            grpc_service, grpc_method) (rate(grpc_server_handled_total[5m]))
-                            """,
-                            summary:
-                                "{{ $labels.instance }} fails more than 5 % of its {{ $labels.grpc_method }} calls.")
-                    ]),
-                Check(
-                    name: "proposals-fail", severity: .warning,
-                    advice: "Look for elections, or for a slow disk on a majority of the members.",
-                    command: "moonctl top",
-                    detector: .member { member in
-                        let count = member.minute.increase("etcd_server_proposals_failed_total")
-                        return when(
-                            count >= 60,
-                            "\(Quantity.whole(count)) writes were lost to timeouts or elections in the last minute.")
-                    },
-                    alerts: [
-                        Alert(
-                            "MoonraftProposalsFail", .warning, for: "5m",
-                            "rate(etcd_server_proposals_failed_total[15m]) > 1",
-                            summary:
-                                """
-                                {{ $labels.instance }} loses {{ printf "%.1f" $value }} writes a second to timeouts \
-                                or elections.
-                                """)
+                            "MoonraftRequestsFail", .warning, for: "5m", Alert.failing("requests-fail"),
+                            summary: "Calls or connections to {{ $labels.instance }} fail.")
                     ]),
             ]),
     ]

@@ -401,36 +401,6 @@ extension Topic {
                     ]),
             ]),
         Topic(
-            title: "Too many open files",
-            checks: [
-                Check(
-                    name: "open-files", severity: .warning,
-                    advice:
-                        "Raise LimitNOFILE= of the service, or find the client that does not close its connections.",
-                    command: "moonctl top",
-                    detector: .member { member in
-                        let open = member["process_open_fds"]
-                        let limit = member["process_max_fds"]
-                        return when(
-                            open > 0.8 * limit,
-                            "\(Quantity.whole(open)) of at most \(Quantity.whole(limit)) files and connections are open."
-                        )
-                    },
-                    alerts: [
-                        Alert(
-                            "MoonraftFilesNearlyUsed", .warning, for: "5m",
-                            """
-                            process_open_fds{job=~".*(moonraft|etcd).*"} > 0.8 *
-                            process_max_fds{job=~".*(moonraft|etcd).*"}
-                            """,
-                            summary:
-                                """
-                                {{ $labels.instance }} has {{ $value }} files and connections open, close to its \
-                                limit.
-                                """)
-                    ])
-            ]),
-        Topic(
             title: "The log loses lines",
             checks: [
                 Check(

@@ -3,6 +3,8 @@ import MoonraftProgress
 // The checks of plugins and of what they write.
 
 extension Topic {
+    private static let feedLag = Threshold("moonraft_plugin_event_lag_seconds", above: 60)
+
     static let plugins: [Topic] = [
         Topic(
             title: "Plugins are missing",
@@ -236,14 +238,13 @@ extension Topic {
                     advice: "Mend the cause before the next compaction. The page /readyz?verbose names it.",
                     command: "moonctl plugin errors",
                     detector: .member { member in
-                        member.metrics.now["moonraft_plugin_event_lag_seconds"].filter { $0.value > 60 }.map {
+                        feedLag.exceeded(by: member).map {
                             "The change feed \($0.key["plugin"] ?? "") has been behind for \(Quantity.period($0.value))."
                         }
                     },
                     alerts: [
                         Alert(
-                            "MoonraftFeedBehind", .warning,
-                            "moonraft_plugin_event_lag_seconds > 300",
+                            "MoonraftFeedBehind", .warning, for: "4m", feedLag.expression,
                             summary:
                                 """
                                 The change feed {{ $labels.plugin }} on {{ $labels.instance }} has been behind for 5 \

@@ -3,6 +3,8 @@ import MoonraftProgress
 // The checks of certificates and ports.
 
 extension Topic {
+    private static let certificateNoticeDays = 14
+
     static let security: [Topic] = [
         Topic(
             title: "A certificate expires",
@@ -20,14 +22,14 @@ extension Topic {
                             each.isRevocationList
                                 ? when(each.secondsLeft < 0, "\(each.subject) is overdue.")
                                 : when(
-                                    (1..<14 * 86_400).contains(each.secondsLeft),
+                                    (1..<Double(certificateNoticeDays) * 86_400).contains(each.secondsLeft),
                                     "\(each.subject) expires in \(Quantity.period(each.secondsLeft)).")
                         }
                     },
                     alerts: [
                         Alert(
                             "MoonraftCertificateExpires", .warning, for: "1m",
-                            "moonraft_tls_certificate_expiry_seconds - time() < 14 * 86400",
+                            "moonraft_tls_certificate_expiry_seconds - time() < \(certificateNoticeDays) * 86400",
                             summary:
                                 """
                                 The certificate {{ $labels.name }} ({{ $labels.file }}) on {{ $labels.instance }} \

@@ -29,16 +29,8 @@ extension Topic {
                     },
                     alerts: [
                         Alert(
-                            "MoonraftLogDiskSlow", .warning, for: "10m",
-                            """
-                            histogram_quantile(0.99, sum by (job, instance, le)
-                            (rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m]))) > 0.5
-                            """,
-                            summary:
-                                """
-                                1 % of the syncs of {{ $labels.instance }}'s log take {{ humanizeDuration $value }} \
-                                or more.
-                                """)
+                            "MoonraftLogDiskSlow", .warning, for: "10m", Alert.failing("disk-slow"),
+                            summary: "{{ $labels.instance }} syncs its log slowly.")
                     ]),
                 Check(
                     name: "commits-slow", severity: .warning,
@@ -53,16 +45,8 @@ extension Topic {
                     },
                     alerts: [
                         Alert(
-                            "MoonraftDatabaseDiskSlow", .warning, for: "10m",
-                            """
-                            histogram_quantile(0.99, sum by (job, instance, le)
-                            (rate(etcd_disk_backend_commit_duration_seconds_bucket[5m]))) > 0.5
-                            """,
-                            summary:
-                                """
-                                1 % of the commits of {{ $labels.instance }}'s database take {{ humanizeDuration \
-                                $value }} or more.
-                                """)
+                            "MoonraftDatabaseDiskSlow", .warning, for: "10m", Alert.failing("commits-slow"),
+                            summary: "{{ $labels.instance }} commits its database slowly.")
                     ]),
             ]),
         Topic(
@@ -81,32 +65,7 @@ extension Topic {
                         Alert(
                             "MoonraftDiskFull", .critical, for: "1m", "moonraft_disk_room_bytes == 0",
                             summary: "The disk of {{ $labels.instance }} has no room for writes that add data.")
-                    ]),
-                Check(
-                    name: "disk-filling", severity: .warning,
-                    advice:
-                        """
-                        Free space or enlarge the volume. Audit files, backups and old databases may be on it.
-                        """,
-                    command: "moonctl usage",
-                    detector: .member { member in
-                        guard let free = member.metrics.now.value("moonraft_disk_free_bytes") else { return [] }
-                        let left = "The disk of the data directory has \(Quantity.size(free)) left."
-                        // Other programs write in bursts, so a large disk counts only once most of it is used.
-                        let size = member["moonraft_disk_size_bytes"]
-                        if free < max(size / 5, 4e9),
-                            let forecast = member.statistics.forecast(now: member.current, freeBytes: \.diskFreeBytes)
-                        {
-                            return ["\(left) \(forecast.text)"]
-                        }
-                        return when(free < 256e6 || free < min(size / 20, 4e9), Symptom(left))
-                    },
-                    alerts: [
-                        Alert(
-                            "MoonraftDiskFilling", .warning, for: "10m",
-                            #"moonraft_check_failing{check="disk-filling"} == 1"#,
-                            summary: "The disk of {{ $labels.instance }} is nearly full, or will be soon.")
-                    ]),
+                    ])
             ]),
         Topic(
             title: "The database is full",
@@ -133,57 +92,7 @@ extension Topic {
                             "MoonraftNoSpace", .critical,
                             #"moonraft_alarms{type="NOSPACE"} == 1"#,
                             summary: "The alarm NOSPACE stands: nothing can be written but deletes.")
-                    ]),
-                Check(
-                    name: "database-filling", severity: .warning,
-                    advice: "See what fills it. Then compact the history, delete keys, or raise storage.quota.",
-                    command: "moonctl usage",
-                    detector: .anyMember { member in
-                        let used = member["etcd_mvcc_db_total_size_in_use_in_bytes"]
-                        let quota = member["etcd_server_quota_backend_bytes"]
-                        guard quota > 0, !member.isSet("moonraft_alarms", "type", "NOSPACE") else { return [] }
-                        let share =
-                            "The database uses \(Quantity.percent(used / quota)) of its quota of \(Quantity.size(quota))."
-                        guard
-                            let forecast = member.statistics.forecast(
-                                now: member.current, freeBytes: { Float(quota) - $0.databaseBytes })
-                        else {
-                            return when(used > 0.8 * quota, Symptom(share))
-                        }
-                        return ["\(share) \(forecast.text)"]
-                    },
-                    alerts: [
-                        Alert(
-                            "MoonraftQuotaNearlyUsed", .warning, for: "1m",
-                            "etcd_mvcc_db_total_size_in_use_in_bytes > 0.9 * etcd_server_quota_backend_bytes",
-                            summary: "{{ $labels.instance }} has used more than 90 % of its quota."),
-                        Alert(
-                            "MoonraftQuotaSoonUsed", .warning, for: "10m",
-                            """
-                            predict_linear(etcd_mvcc_db_total_size_in_use_in_bytes[4h], 4 * 3600) >
-                            etcd_server_quota_backend_bytes
-                            """,
-                            summary: "{{ $labels.instance }} will have used its quota in four hours."),
-                    ]),
-                Check(
-                    name: "index-filling", severity: .warning,
-                    advice: "See which keys fill it. Then delete keys, compact the history, or raise limits.memory.",
-                    command: "moonctl usage",
-                    detector: .anyMember { member in
-                        let used = member["moonraft_index_size_in_use_bytes"]
-                        let quota = member["moonraft_index_quota_bytes"]
-                        // Long keys are rejected from 75 %.
-                        guard quota > 0, used > 0.7 * quota else { return [] }
-                        return [
-                            "The key index uses \(Quantity.percent(used / quota)) of its quota of \(Quantity.size(quota))."
-                        ]
-                    },
-                    alerts: [
-                        Alert(
-                            "MoonraftIndexNearlyFull", .warning, for: "1m",
-                            "moonraft_index_size_in_use_bytes > 0.7 * moonraft_index_quota_bytes",
-                            summary: "The key index of {{ $labels.instance }} has used more than 70 % of its quota.")
-                    ]),
+                    ])
             ]),
         Topic(
             title: "The history is never compacted",
@@ -234,10 +143,7 @@ extension Topic {
                     alerts: [
                         Alert(
                             "MoonraftFileLargerThanContent", .info, for: "1h",
-                            """
-                            etcd_mvcc_db_total_size_in_bytes > 2 * etcd_mvcc_db_total_size_in_use_in_bytes and
-                            etcd_mvcc_db_total_size_in_bytes > 512e6
-                            """,
+                            Alert.failing("file-fragmented"),
                             summary: "More than half of {{ $labels.instance }}'s database file is free space.")
                     ])
             ]),
@@ -318,8 +224,7 @@ extension Topic {
                     },
                     alerts: [
                         Alert(
-                            "MoonraftBackupsFail", .warning,
-                            "increase(moonraft_backup_failures_total[30m]) > 2",
+                            "MoonraftBackupsFail", .warning, for: "10m", "moonraft_backup_failing == 1",
                             summary: "{{ $labels.instance }} cannot make backups.")
                     ]),
                 Check(
@@ -348,14 +253,14 @@ extension Topic {
                             "The newest restorable point", .restorable, limit: members.maximum(.maxAge))
                         let base = members.lateBackup(
                             "The newest base backup", .lastSuccess,
-                            limit: members.maximum(.interval).map { 2 * $0 + 600 })
+                            limit: members.maximum(.interval).map { BackupGauge.maxIntervals * $0 + 600 })
                         return point.isEmpty ? base : point
                     },
                     alerts: [
                         Alert(
                             "MoonraftBackupsMissing", .critical, for: "10m",
                             """
-                            time() - max by (job) (moonraft_backup_last_success_timestamp_seconds) > 2 * max
+                            time() - max by (job) (moonraft_backup_last_success_timestamp_seconds) > \(Int(BackupGauge.maxIntervals)) * max
                             by (job) (moonraft_backup_interval_seconds)
                             """,
                             summary: "The newest backup was made {{ $value | humanizeDuration }} ago."),
@@ -377,6 +282,9 @@ enum BackupGauge: String, CaseIterable {
     case maxAge = "moonraft_backup_max_age_seconds"
     case lastSuccess = "moonraft_backup_last_success_timestamp_seconds"
     case interval = "moonraft_backup_interval_seconds"
+
+    /// The highest age of the newest base backup.
+    static let maxIntervals = 2.0
 }
 
 extension [Moonraftpb_MemberDiagnosis] {
@@ -399,11 +307,5 @@ extension MemberRecord {
     /// The command that removes the history, except for the newest revisions.
     fileprivate func compaction(keeping revisions: Double) -> String {
         "moonctl compaction --physical \(Quantity.whole(self["etcd_debugging_mvcc_current_revision"] - revisions))"
-    }
-}
-
-extension StatisticsTimeSeries.Forecast {
-    fileprivate var text: String {
-        "At \(Quantity.size(bytesPerSecond * 60)) a minute, it will be full in \(Quantity.period(seconds))."
     }
 }

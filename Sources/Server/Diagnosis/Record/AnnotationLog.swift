@@ -4,13 +4,15 @@ import MoonraftBase
 import MoonraftProgress
 import MoonraftRaftCore
 import MoonraftReplica
+import MoonraftStateMachine
 import Synchronization
 
 /// The events of a member that explain its charts. Any thread may use it.
 package final class AnnotationLog: Sendable {
     /// Events of the same second appear in this order.
     enum Kind: String, CaseIterable {
-        case stop, start, pause, link, election, repair, activation, compaction, backup, alarm, membership
+        case stop, start, pause, link, election, repair, activation, settings, users, compaction, backup, alarm,
+            membership
     }
 
     /// Each kind has its own bound, so that frequent compactions do not displace an election.
@@ -68,6 +70,8 @@ package final class AnnotationLog: Sendable {
         }
     }
 
+    package func notePluginReload(at time: Int64) { add(.activation, "The member reloaded its plugins.", at: time) }
+
     /// Oldest first.
     package var all: [Moonraftpb_Mark] {
         let kinds = annotations.withLock { $0 }
@@ -92,6 +96,7 @@ package final class AnnotationLog: Sendable {
         switch event {
         case .peerLost(let peer, _): (.link, "The connection to \(peer.text) was lost.")
         case .peerBack(let peer, _): (.link, "The connection to \(peer.text) is back.")
+        case .usersChanged(let change, _): (.users, change.sentence)
         case .repairStarted: (.repair, "The repair of a damaged database began.")
         case .repairFinished: (.repair, "The database was repaired.")
         case .snapshotReceived(let sender, _, _, _): (.repair, "A snapshot arrived from \(sender.text).")
@@ -153,4 +158,22 @@ extension Moonraftpb_SavedEvents {
 extension MemberName {
     /// The name, or the id of a member that has none yet.
     package var text: String { name.isEmpty ? id.description : name }
+}
+
+extension AuthChange {
+    fileprivate var sentence: String {
+        switch kind {
+        case .authEnable: "Authentication was enabled."
+        case .authDisable: "Authentication was disabled."
+        case .userAdd: "The user \(name.text) was added."
+        case .userDelete: "The user \(name.text) was deleted."
+        case .userChangePassword: "The password of \(name.text) was changed."
+        case .userGrantRole: "The role \(role.text) was granted to \(name.text)."
+        case .userRevokeRole: "The role \(role.text) was revoked from \(name.text)."
+        case .roleAdd: "The role \(name.text) was added."
+        case .roleDelete: "The role \(name.text) was deleted."
+        case .roleRevokePermission: "A permission of the role \(name.text) was revoked."
+        default: "The permissions of the role \(name.text) were changed."
+        }
+    }
 }

@@ -23,6 +23,8 @@ package struct MemberSample {
     /// The load and the slowest calls since the last sample.
     package var load: [LoadAccounts.Entry] = []
     package var slowest: [Moonraftpb_SlowCall] = []
+    package var outcomes: [Outcome] = []
+    package var clients: [(name: String, use: ClientUse)] = []
     package var watchers: [Moonraftpb_LaggingWatcher] = []
 
     package init() {}
@@ -35,6 +37,8 @@ package struct MemberRecord {
     private(set) var metrics = MetricTimeSeries()
     private(set) var statistics = StatisticsTimeSeries()
     private(set) var load = LoadTimeSeries()
+    private(set) var outcomes = OutcomeTimeSeries()
+    private(set) var uses = UseTimeSeries()
     private(set) var flood: Flood?
     private(set) var facts = MemberSample.Facts()
     /// The furthest behind first.
@@ -60,12 +64,26 @@ package struct MemberRecord {
             statistics.add(.init(metrics.window(.seconds(StatisticsTimeSeries.stepSeconds - 1)), time: time))
         }
         load.add(Self.load(sample, sinceLast))
+        outcomes.add(sample.outcomes, calls: Self.calls(sample, sinceLast), seconds: seconds, time: time)
+        uses.add(sample.clients, sinceLast, uptime: uptime)
         flood = Flood(load, uptime: uptime, after: flood)
         follow(sample.watchers, after: seconds)
     }
 
     /// The statistics of the last few seconds.
     var current: Moonraftpb_MemberFigures { .init(metrics.window(.seconds(2)), time: time) }
+
+    private static func calls(_ sample: MemberSample, _ window: MetricWindow) -> [Incident.Scope: Double] {
+        var calls: [Incident.Scope: Double] = [:]
+        for (method, count) in window.increases("grpc_server_msg_received_total", by: "grpc_method") {
+            calls[.method(method)] = count
+        }
+        for entry in sample.load where entry.kind != .prefix {
+            let client = "\(entry.kind):\(String(decoding: entry.name, as: UTF8.self))"
+            calls[.client(client), default: 0] += Double(entry.load.requests)
+        }
+        return calls
+    }
 
     private static func load(_ sample: MemberSample, _ window: MetricWindow) -> LoadTable {
         var table = LoadTable()

@@ -41,6 +41,7 @@ struct StatisticsTimeSeries {
         var point = group[group.count - 1]
         point.time = time
         point.requestsPerSecond = mean(\.requestsPerSecond)
+        point.failuresPerSecond = mean(\.failuresPerSecond)
         point.cpuCores = mean(\.cpuCores)
         if let peak = group.filter(\.hasLatencySeconds).map(\.latencySeconds).max() { point.latencySeconds = peak }
         if let peak = group.filter(\.hasSyncSeconds).map(\.syncSeconds).max() { point.syncSeconds = peak }
@@ -93,6 +94,8 @@ extension Moonraftpb_MemberFigures {
         func gauge(_ name: String) -> Float { Float(window.new.value(name) ?? 0) }
         self.time = time
         requestsPerSecond = Float(window.rate("grpc_server_msg_received_total"))
+        let failed = window.histogram("etcd_server_request_duration_seconds") { $0["success"] == "false" }
+        if let failed, window.seconds > 0 { failuresPerSecond = Float(Double(failed.count) / window.seconds) }
         if let seconds = window.requestDurations?.quantile(0.99) { latencySeconds = Float(seconds) }
         if let seconds = window.histogram("etcd_disk_wal_fsync_duration_seconds")?.quantile(0.99) {
             syncSeconds = Float(seconds)

@@ -8,6 +8,7 @@ package struct TurnStatistics: ~Copyable, Sendable {
     /// The counters are copied as a whole, so a new one needs no code here.
     let counters = Mutex((replica: ReplicaStatistics.zero, operations: OperationStatistics.zero))
     package let pendingProposals = Atomic<UInt64>(0)
+    package let leases = Atomic(0)
     package let slowApplies = Atomic<UInt64>(0)
     package let applyDurations = ApplyDurations()
     /// The granted TTLs, as durations.
@@ -22,6 +23,7 @@ package struct TurnStatistics: ~Copyable, Sendable {
 
     func publish(_ replica: Replica) {
         counters.withLock { $0 = (replica.statistics, replica.machine.operations) }
+        leases.store(replica.machine.leaseCount, ordering: .relaxed)
         pendingProposals.store(UInt64(replica.pendingRequests), ordering: .relaxed)
     }
 }

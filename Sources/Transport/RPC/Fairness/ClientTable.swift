@@ -34,6 +34,16 @@ final class ClientTable {
         return client
     }
 
+    /// The clients that use anything. Only their watchers stay counted.
+    func collectUse() -> [(name: String, use: ClientUse)] {
+        clients.values.compactMap { client in
+            var use = exchange(&client.use, with: ClientUse())
+            client.use.watchers = use.watchers
+            use.memoryBytes = client.memory.total
+            return use == ClientUse() ? nil : (client.name, use)
+        }
+    }
+
     private func forgetUnused() {
         for name in Array(clients.keys) {
             var client = clients.removeValue(forKey: name)

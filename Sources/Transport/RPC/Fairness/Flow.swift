@@ -20,6 +20,7 @@ package final class Client: @unchecked Sendable {
     var memory = MemoryUsage() { didSet { owner.assertCurrent() } }
     /// Set while one of its connections gets no memory because its others hold too much.
     var starvation = Starvation()
+    package var use = ClientUse()
     private let owner = ThreadOwner()
 
     init(name: String, user: String? = nil) {

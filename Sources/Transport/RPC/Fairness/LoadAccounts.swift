@@ -25,7 +25,7 @@ package final class LoadAccount {
 
     fileprivate let kind: Kind
     /// Empty for the sum of all that have no account of their own.
-    fileprivate let name: [UInt8]
+    package let name: [UInt8]
     /// Nil while the account is not among the active ones.
     fileprivate var load: Load?
 

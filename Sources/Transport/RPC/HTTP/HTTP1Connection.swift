@@ -22,6 +22,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
     private let loop: ServerLoop
     private let peer: PeerAddress
     private let share: ClientShare
+    var payer: Client { share.client }
     private let isSecure: Bool
     private let handler: HTTPRequestHandler
     private let input: HTTP1InputGuard

@@ -30,6 +30,10 @@ package enum CallStep: Int, CaseIterable, Sendable {
 package struct CallSteps {
     private var nanoseconds = SIMD8<Int64>.zero
 
+    package init() {}
+
+    package mutating func add(_ other: CallSteps) { nanoseconds &+= other.nanoseconds }
+
     package subscript(step: CallStep) -> Duration { .nanoseconds(nanoseconds[step.rawValue]) }
 
     /// The time of all steps that follow each other.

@@ -34,3 +34,8 @@ package struct RefusedConnection: Sendable {
     /// The message that the peer received. It may be empty.
     package let message: String
 }
+
+/// The part of an ``OutcomeObserver`` that a loop needs.
+package protocol RefusalObserver: AnyObject {
+    func refused(_ connection: RefusedConnection)
+}

@@ -22,6 +22,7 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Swe
     private let sessions: ServerConnection.Shared
     private let http: HTTPRequestHandler?
     private let client: AcceptedClient
+    var payer: Client { client.share.client }
     private var context: ChannelHandlerContext?
     private var buffered = ByteBuffer()
     /// Whether the pipeline has been built. If the first response cannot be written, NIO reads the rest of the input

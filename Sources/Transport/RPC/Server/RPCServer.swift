@@ -31,7 +31,7 @@ package final class RPCServer: Sendable {
     private let indexes: [ObjectIdentifier: Int]
     let services: [NIOLoopBoundBox<ActiveServices?>]
     private let openConnections = NIOLockedValueBox(0)
-    private let maxConnections: Int
+    package let maxConnections: Int
 
     /// The services of one loop until the server closes.
     struct ActiveServices {

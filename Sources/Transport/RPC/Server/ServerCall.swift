@@ -158,6 +158,9 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
         loop.statistics.durations.observe(
             method, isOK: code == .ok, nanoseconds: UInt64(max(0, nanoseconds)))
         charge(entry.unary == nil ? Load() : Load(requests: 1, nanoseconds: UInt64(max(0, nanoseconds))))
+        if code != .ok || nanoseconds > ServerLoop.slowCallTime.nanoseconds {
+            (loop.outcomes as? any OutcomeObserver)?.ended(self, with: code, after: .nanoseconds(nanoseconds))
+        }
         observer.take()?.ended(self, with: code)
     }
 
@@ -220,4 +223,9 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
 package protocol CallObserver: AnyObject {
     /// Called once, on the loop of the call.
     func ended(_ call: ServerCall, with code: RPCCode)
+}
+
+/// Learns what goes wrong for the clients of one event loop. A quick, successful call never gets here.
+package protocol OutcomeObserver: RefusalObserver {
+    func ended(_ call: ServerCall, with code: RPCCode, after time: TimeAmount)
 }

@@ -35,6 +35,7 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
     let shared: Shared
     let peer: PeerAddress
     let share: ClientShare
+    var payer: Client { share.client }
     /// Handles plain HTTP requests. Nil on connections without TLS, where etcd serves only gRPC over HTTP/2.
     let pages: HTTPRequestHandler?
     /// Belongs to handlers, see `ServerCall.connectionState`.

@@ -40,6 +40,9 @@ package final class ServerLoop: @unchecked Sendable {
     let memory: LoopMemory
     let clients: ClientTable
     package let accounts = LoadAccounts()
+    package var outcomes: (any RefusalObserver)?
+    /// A successful call is reported to `outcomes` if it takes longer.
+    static var slowCallTime: TimeAmount { .milliseconds(50) }
     package private(set) lazy var scheduler = Scheduler(self)
     private let isClosed = Atomic(false)
 
@@ -255,7 +258,15 @@ package final class ServerLoop: @unchecked Sendable {
     func refused(_ reason: ConnectionRefusal, _ peer: PeerAddress, _ text: String = "") {
         assertOwner()
         statistics.rejections[reason.rawValue] &+= 1
-        configuration.connectionRefused?(RefusedConnection(reason: reason, peer: peer, message: text))
+        let refused = RefusedConnection(reason: reason, peer: peer, message: text)
+        configuration.connectionRefused?(refused)
+        outcomes?.refused(refused)
+    }
+
+    /// What each client holds, and what it has done since the last call.
+    package func collectUse() -> [(name: String, use: ClientUse)] {
+        for connection in connections.values { connection.payer.use.connections += 1 }
+        return clients.collectUse()
     }
 
     /// Closes every connection, and releases the state of the services, which usually refers back to this loop.
@@ -278,6 +289,8 @@ protocol FlushedConnection: AnyObject {
 
 /// A connection whose time limits are checked by its loop at intervals.
 protocol SweptConnection: AnyObject {
+    /// The user of its latest call, or else its address.
+    var payer: Client { get }
     var summary: ConnectionSummary { get }
     func sweep(now: NIODeadline)
     func beginDrain()

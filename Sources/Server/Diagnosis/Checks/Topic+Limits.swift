@@ -1,0 +1,29 @@
+// The checks of all bounded resources. `Resource.all` has their thresholds and their advice.
+
+extension Topic {
+    static let limits: [Topic] = [
+        Topic(
+            title: "A resource is near its limit or changes fast",
+            checks: [
+                Check(
+                    name: "near-limit", severity: .warning, advice: "",
+                    detector: .member { ResourceReading.all(of: $0).compactMap(\.shortage) },
+                    alerts: [
+                        Alert(
+                            "MoonraftNearLimit", .warning, for: "5m", "moonraft_resource_near_limit == 1",
+                            summary:
+                                "{{ $labels.instance }} is near its limit of {{ $labels.resource }}, or will be soon.")
+                    ]),
+                Check(
+                    name: "fast-change", severity: .warning, advice: "",
+                    detector: .member { ResourceReading.all(of: $0).compactMap(\.change) },
+                    alerts: [
+                        Alert(
+                            "MoonraftFastChange", .info, for: "1m", Alert.failing("fast-change"),
+                            summary:
+                                "{{ $labels.instance }} has lost many keys, or gained many connections, watchers or leases."
+                        )
+                    ]),
+            ])
+    ]
+}

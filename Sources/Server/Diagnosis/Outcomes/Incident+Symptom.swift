@@ -1,0 +1,124 @@
+import FoundationEssentials
+import MoonraftAdminWire
+import MoonraftBase
+import MoonraftProgress
+import MoonraftRPC
+
+// Puts an incident into words: who gets what, why, and what changed just before.
+
+extension Incident {
+    private static let maxNames = 3
+    /// A change counts as a possible cause from so long before `since`, until the end of the first period.
+    private static let changeSeconds: ClosedRange<Int64> = -90...3
+
+    /// - Parameter more: further sentences about the cause.
+    func symptom(on member: MemberRecord, _ more: String = "") -> Symptom {
+        let example = outcomes.max { $0.count < $1.count }
+        let age = Quantity.period(Double(member.time - since))
+        let amount = "It began \(age) ago; a member counted \(Quantity.whole(count)) in \(Quantity.period(seconds))."
+        var symptom = Symptom("\(headline) \(amount)\(more)\(changes(member))", key: Data(example?.prefix ?? []))
+        if constantMessage == nil { symptom.detail = outcomes.first?.message ?? "" }
+        symptom.subject = "\(cause.label) \(outcomes.ranked(by: \.client, \.count).first?.key ?? "")"
+        symptom.weight = count
+        if let (advice, command) = remedy {
+            symptom.advice = advice
+            symptom.command = command
+        }
+        return symptom
+    }
+
+    private var headline: String {
+        let methods = names(\.method)
+        let clients = names { describe(client: $0.client) + ($0.client.hasPrefix("user:") ? " at \($0.address)" : "") }
+        let calls =
+            switch scope {
+            case .client: "\(Quantity.percent(share)) of the calls of \(clients) (\(methods))"
+            case .method: "\(Quantity.percent(share)) of the \(methods) calls (from \(clients))"
+            }
+        switch cause {
+        case .failed(_, _, let plugin?): return "The plugin \(plugin) rejects \(calls)."
+        case .failed: return "\(calls) fail with \(constantMessage.map { "\"\($0)\"" } ?? cause.label)."
+        case .refused(let reason): return "Connections from \(clients) are refused or closed: \(reason.explanation)."
+        case .slow:
+            return
+                "\(calls) are slow. They take \(Quantity.latency(meanSeconds)) on average, mostly in the step \"\(mainStep)\"."
+        }
+    }
+
+    /// The messages of etcd and gRPC name no key.
+    private var constantMessage: String? {
+        outcomes.first.map(\.message).flatMap { isEtcdMessage($0) || $0.hasPrefix("grpc: ") ? $0 : nil }
+    }
+
+    private var mainStep: String { outcomes.flatMap(\.steps).ranked(by: \.key, \.value).first?.key ?? "" }
+
+    private func names(_ name: (Outcome) -> String) -> String {
+        let all = outcomes.ranked(by: name, \.count).map(\.key)
+        let rest = all.count > Self.maxNames ? ["\(all.count - Self.maxNames) more"] : []
+        return (Array(all.prefix(Self.maxNames)) + rest).listed
+    }
+
+    private func changes(_ member: MemberRecord) -> String {
+        var kinds: [AnnotationLog.Kind] = [.activation, .settings, .users, .alarm]
+        if cause.tolerance != .never { kinds += [.election, .membership] }
+        if [.bursts, .latency].contains(cause.tolerance) { kinds += [.compaction, .repair, .link, .pause] }
+        let marks = member.annotations.all.filter { mark in
+            Self.changeSeconds.contains(mark.time - since) && kinds.contains { $0.rawValue == mark.kind }
+        }
+        let texts = marks.suffix(Self.maxNames).reversed().map {
+            "\($0.text.dropLast()) (\(Quantity.period(Double(member.time - $0.time))) ago)"
+        }
+        return texts.isEmpty ? "" : " Just before: \(texts.joined(separator: "; "))."
+    }
+
+    /// Nil if the advice of the check is all that is known.
+    private var remedy: (advice: String, command: String)? {
+        switch cause {
+        case .failed(_, .policy, _):
+            (
+                "If the plugin is wrong, correct it or use `moonctl plugin rollback`. Otherwise mend the client.",
+                "moonctl plugin status"
+            )
+        case .failed(_, .permissionDenied, _):
+            (
+                "Compare the roles of the user with these keys. The log names the missing permission.",
+                "moonctl role list"
+            )
+        case .failed(_, .authenticationFailed, _):
+            (
+                "A client has a wrong password, or somebody guesses one. Find it by its address.",
+                "moonctl list connections"
+            )
+        case .failed(_, .invalidToken, _):
+            (
+                "A client does not log in, or keeps a token that has ended. Find it by its address.",
+                "moonctl list connections"
+            )
+        case .refused(.limit): ("End the connections that a client has leaked.", "moonctl list connections")
+        case .refused: (#"Check the settings of that client. The log has "refused a client connection"."#, "")
+        case .slow where mainStep == Outcome.readStep:
+            (
+                "These ranges are expensive. Let the client read fewer keys at a time, or watch them.",
+                "moonctl top --by time"
+            )
+        default: nil
+        }
+    }
+}
+
+extension ConnectionRefusal {
+    fileprivate var explanation: String {
+        switch self {
+        case .limit: "the member has reached its limit of connections"
+        case .handshake: "the client sends no request in time"
+        case .unread, .stalled: "the client does not read its responses"
+        case .pings: "the client sends too many keepalive pings"
+        case .flood: "the client floods the connection"
+        case .malformed: "the client does not send valid HTTP"
+        case .tls: "the TLS handshake fails"
+        case .certificate: "the TLS handshake fails, because the client has no valid certificate"
+        case .scheme: "only one side uses TLS"
+        case .busy: "too many TLS handshakes wait"
+        }
+    }
+}

@@ -1,0 +1,84 @@
+/// The outcomes with one cause in a run of periods. It has all thresholds for failed and slow calls.
+struct Incident {
+    /// The calls against which outcomes are measured.
+    enum Scope: Hashable {
+        case client(String)
+        case method(String)
+    }
+
+    private static let minCalls = 15.0
+    /// Clients wait longer and longer between their attempts to connect.
+    private static let minConnections = 5.0
+    /// An election or a restart touches fewer periods.
+    private static let minLastingPeriods = 5
+    private static let notableShare = 0.2
+    private static let majorShare = 0.6
+    /// A share has risen if it is this many times the earlier one.
+    private static let minRise = 3.0
+    /// No healthy cluster is this slow, even across continents.
+    private static let maxUsualSeconds = 0.5
+    /// Slow reads are expensive if they keep this part of a thread busy.
+    private static let maxReadLoad = 0.4
+
+    let cause: Outcome.Cause
+    let scope: Scope
+    /// In seconds since 1970.
+    var since: Int64 = 0
+    /// The outcomes and the calls of the scope before that.
+    var countBefore = 0.0
+    var callsBefore = 0.0
+    /// Whether it was found before. It goes on although it has become a part of the baseline.
+    var isKnown = false
+
+    /// The newest first.
+    private(set) var outcomes: [Outcome] = []
+    private(set) var count = 0.0
+    private(set) var seconds = 0.0
+    private var calls = 0.0
+    private var periods = 0
+    private var callSeconds = 0.0
+    private var readSeconds = 0.0
+
+    init(cause: Outcome.Cause, scope: Scope) {
+        self.cause = cause
+        self.scope = scope
+    }
+
+    var share: Double { count / calls }
+    var meanSeconds: Double { callSeconds / count }
+    /// Highest for the run that begins where the outcomes became frequent.
+    var strength: Double { count * share }
+
+    /// Moves a period from the time before the incident into it.
+    mutating func prepend(_ earlier: [Outcome], calls: Double, seconds: Double) {
+        outcomes += earlier
+        self.calls += calls
+        self.seconds += seconds
+        callsBefore -= calls
+        if !earlier.isEmpty { periods += 1 }
+        for outcome in earlier {
+            count += outcome.count
+            countBefore -= outcome.count
+            callSeconds += outcome.seconds
+            readSeconds += outcome.steps[Outcome.readStep] ?? 0
+        }
+    }
+
+    var isAbnormal: Bool {
+        let minCount = if case .refused = cause { Self.minConnections } else { Self.minCalls }
+        guard count >= minCount else { return false }
+        let lasts = periods >= Self.minLastingPeriods
+        switch cause.tolerance {
+        case .never: return true
+        case .share: return share >= Self.majorShare || (share >= Self.notableShare && hasRisen)
+        case .bursts: return lasts && share >= Self.notableShare
+        case .latency:
+            let isSlower = share >= Self.majorShare && hasRisen
+            let isVerySlow = share >= Self.notableShare && meanSeconds >= Self.maxUsualSeconds
+            return lasts && (isSlower || isVerySlow || readSeconds >= Self.maxReadLoad * seconds)
+        }
+    }
+
+    /// The earlier calls must be enough to have shown such a share.
+    private var hasRisen: Bool { isKnown || share * callsBefore >= max(Self.minCalls, Self.minRise * countBefore) }
+}
