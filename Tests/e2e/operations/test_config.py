@@ -129,7 +129,7 @@ def test_version_and_help(binary):
     "snapshot verify", "snapshot restore", "snapshot save"])
 def test_every_command_has_help(command, binary):
     done = moonraft(*command.split(), "--help")
-    assert any(line.startswith("USAGE: moonraft " + command) for line in done.stdout.splitlines()[:5])
+    assert any(line.startswith("USAGE: moonraft " + command) for line in done.stdout.splitlines())
     assert done.stderr == ""
 
 

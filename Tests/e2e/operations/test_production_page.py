@@ -27,19 +27,19 @@ def machines(tmp_path_factory):
 
 
 def test_the_backup_is_verified_and_doctor_has_no_finding(machines):
-    assert "archive: ok" in machines.said
+    assert "copy/moonraft: ok" in machines.said
     assert "No findings" in machines.said
 
 
 def test_the_backup_needs_a_key_that_no_member_has(machines):
-    assert "--identity" in machines.shell("moonraft backup verify archive", check=False).stderr
+    assert "--identity" in machines.shell("moonraft backup verify copy/moonraft", check=False).stderr
     secrets = [path.read_bytes() for path in (machines.home / "production/private").iterdir()]
     copied = [path.read_bytes() for path in machines.root(1).glob("etc/**/*") if path.is_file()]
     assert len(secrets) == 3 and copied and not set(secrets) & set(copied)
 
 
 def test_a_shared_file_names_the_archive_without_a_member(machines):
-    machines.shell("sed 's#/var/backups/moonraft#../archive#' production/moonraft.toml > production/copy.toml\n"
+    machines.shell("sed 's#/var/backups/moonraft#../copy/moonraft#' production/moonraft.toml > production/copy.toml\n"
                    "moonraft backup verify --config production/copy.toml --identity production/private/backup.key")
 
 
