@@ -298,7 +298,7 @@ let package = Package(
             name: "MoonraftSettings",
             dependencies: [
                 "CMoonraftYAML", "MoonraftAPIOptions", "MoonraftBackup", "MoonraftBase", "MoonraftCryptography",
-                "MoonraftDNS", "MoonraftDiagnosis", "MoonraftDisk", "MoonraftLogging", "MoonraftMVCC", "MoonraftNode",
+                "MoonraftDNS", "MoonraftDiagnosis", "MoonraftDisk", "MoonraftLogging", "MoonraftNode",
                 "MoonraftPeering", "MoonraftPluginRuntime", "MoonraftRPC", "MoonraftReplica", "MoonraftStateMachine",
                 "MoonraftStorage", "MoonraftTOML", "MoonraftText", "MoonraftTracing", nio,
             ],
@@ -488,7 +488,7 @@ let package = Package(
             name: "MoonraftSettingsTests",
             dependencies: [
                 "MoonraftAPIOptions", "MoonraftBase", "MoonraftDNS", "MoonraftDiagnosis", "MoonraftLogging",
-                "MoonraftRPC", "MoonraftSettings", "MoonraftTOML", "MoonraftText", logging,
+                "MoonraftRPC", "MoonraftSettings", "MoonraftStateMachine", "MoonraftTOML", "MoonraftText", logging,
             ],
             path: "Tests/SettingsTests"),
         .testTarget(

@@ -96,7 +96,7 @@ func withUsers(
         let always: Set<MoonraftAPI.Method> = [
             .status, .alarm, .memberList, .defragment, .snapshot, .hash, .hashKV, .consoleFigures, .consoleActivity,
             .pluginStatus, .pluginReload, .consoleViewer, .usage, .auditSearch, .memberPlugins, .diagnose,
-            .listHoldings, .endHolding, .sinkStatus, .sinkTest, .sinkDeadLetters, .sinkReplay, .whoAmI,
+            .listHoldings, .endHolding, .sinkStatus, .sinkTest, .sinkDeadLetters, .sinkReplay, .settingsShow, .whoAmI,
         ]
         #expect(served(Encoded.range("k"), Encoded.txn(reading: "k")) == always)
         #expect(served(Encoded.range("k"), Encoded.txn(putting: ["k"])) == always)

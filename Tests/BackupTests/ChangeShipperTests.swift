@@ -62,6 +62,17 @@ struct ChangeShipperTests {
         #expect(try member.store.verifyAll(identities: [new, old]).count == 2)
     }
 
+    @Test func anEncryptedArchiveTakesNoPlainText() throws {
+        let member = try ArchivingMember { $0.options.recipients = [AgeRecipient(of: AgeIdentity())] }
+        try member.backUp()
+        member.options.recipients = []
+        try member.restart()
+        let before = Set(member.store.objects.keys)
+        try member.archive("secret")
+        try member.backUpIfDue()
+        #expect(Set(member.store.objects.keys) == before)
+    }
+
     // MARK: Gaps
 
     /// The member once trusted what it had written, and reported a fresh point until the next interval.

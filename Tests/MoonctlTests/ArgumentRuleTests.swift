@@ -21,7 +21,8 @@ import Testing
 
     @Test(arguments: [
         "get", "get a --keys-only --count-only -w fields", "get a --count-only", "get a --print-value-only -w json",
-        "get a b --from-key", "put", "put a b --ignore-value", "del", "del a b c", "compaction", "compaction 1 2",
+        "get a b --from-key", "put", "put a b --ignore-value", "del", "del a b c", "compaction", "config apply",
+        "config rollback", "compaction 1 2",
         "txn a",
         "lease grant", "lease grant 1 2", "lease grant 0x1", "lease revoke", "lease revoke 1 2", "lease revoke x",
         "lease timetolive", "lease timetolive 1 2", "lease keep-alive", "lease keep-alive --once 1 2", "alarm list a",

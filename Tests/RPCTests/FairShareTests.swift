@@ -120,6 +120,13 @@ private func flow(_ name: String, weight: Double = 1, _ requestClass: RequestCla
 }
 
 @Suite struct ClientWeightTests {
+    @Test func newWeightsReachTheClientsThatAreConnected() {
+        let table = ClientTable(ClientWeights())
+        let client = table.client(user: "ann", roles: ["batch"])
+        table.weights.roles = ["batch": 0.25]
+        #expect(Flow(client: client, requestClass: .normal).weight == 0.25)
+    }
+
     @Test func aUserHasItsOwnWeightOrTheHighestOfItsRoles() {
         var weights = ClientWeights()
         weights.users = ["own": 0.5]

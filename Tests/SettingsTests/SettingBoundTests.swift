@@ -74,7 +74,6 @@ import Testing
             try ["1s", "999ms", "1000000", "1000001"].map { try count("--auto-compaction-retention=\($0)") } == [
                 0, 1, 0, 1,
             ])
-        #expect(try ["warn", "refuse"].map { try count("--peers.plugin-mismatch=\($0)") } == [0, 1])
     }
 
     @Test func rulesBetweenSettingsHaveExactLimits() {

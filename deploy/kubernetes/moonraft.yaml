@@ -197,6 +197,8 @@ spec:
           env:
             # With this, `kubectl exec POD -- moonctl` needs no credentials.
             - {name: MOONCTL_ENDPOINTS, value: "unix:/run/moonraft/admin.sock"}
+            # The ConfigMap is the one source of the settings.
+            - {name: MOONRAFT_CLUSTER_ALLOW_APPLY, value: "false"}
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}

@@ -497,6 +497,20 @@ tests:
               runbook_url: docs/operating/runbook.md#the-number-of-voters-is-even
               summary: "The cluster of a:2379 has an even number of voters."
 
+  - name: MoonraftSettingsNotInUse waits for 1h
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="settings-not-in-use"}', values: '0x10 1x100'}
+    alert_rule_test:
+      - {eval_time: 69m, alertname: MoonraftSettingsNotInUse, exp_alerts: []}
+      - eval_time: 75m
+        alertname: MoonraftSettingsNotInUse
+        exp_alerts:
+          - exp_labels: {check: "settings-not-in-use", instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#members-have-different-versions-or-settings
+              summary: "a:2379 does not use a setting that it was given."
+
   - name: MoonraftVersionsDiffer waits for 6h
     interval: 1m
     input_series:

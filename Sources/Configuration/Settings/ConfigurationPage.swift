@@ -70,7 +70,8 @@ package enum ConfigurationPage {
             bytes. Environment variables override this file and flags override both: each setting has a flag of its key \
             (--raft.pre-vote=false), the flag of etcd named with it, the variable MOONRAFT_ and its key in capitals \
             (MOONRAFT_RAFT_PRE_VOTE), and etcd's ETCD_ variable where there is a flag of etcd. "moonraft check --config \
-            FILE" checks a file, "moonraft config --effective" prints the effective settings and their origins.
+            FILE" checks a file, and "moonctl config show" prints what running members use. A setting belongs to a \
+            member and needs a restart, unless its description says otherwise.
             """, width: width - 2
         ).map { "# " + $0 }
         lines.append("#")
@@ -79,6 +80,7 @@ package enum ConfigurationPage {
             lines += ["", "# \(section.summary)", "[\(section.name)]"]
             for setting in section.settings {
                 lines += ["", "# " + details(setting)]
+                if setting.scope != .member || setting.effect != .restart { lines.append("# " + setting.scopeText) }
                 lines += TextWrap.lines(setting.reason, width: width - 2).map { "# " + $0 }
                 lines.append("\(setting.name) = \(Setting.text(setting.defaultValue))")
             }

@@ -23,7 +23,7 @@ package struct ConfigurationReview {
         for (key, path) in directories where Self.isBlockedByFile(path) {
             throw loaded.failure(key, "\(path) is not a directory")
         }
-        return try backupWarnings + reviewSockets() + reviewMembers()
+        return try backupWarnings + reviewSockets() + reviewMembers() + scopeWarnings
     }
 
     /// Warnings about settings that look like backups, but make none. They need no file system, so a start logs them too.
@@ -33,6 +33,23 @@ package struct ConfigurationReview {
             loaded.origin(of: "backup.folder") == .standard || !configuration.backup.recipients.isEmpty
         else { return [] }
         return ["\(location): [backup] has no folder, so this file enables no backups"]
+    }
+
+    /// Settings of the cluster in which this member departs from a file that all members share.
+    private var scopeWarnings: [String] {
+        guard !loaded.memberNames.isEmpty else { return [] }
+        let keys = Setting.all.filter { $0.scope == .cluster }.map(\.key)
+        var warnings = keys.compactMap { key -> String? in
+            switch loaded.origin(of: key) {
+            case .flag(let source), .environment(let source):
+                "\(source): \(key) belongs to the cluster, so set it in the file that all members share"
+            default: nil
+            }
+        }
+        if !(loaded.memberNames + [""]).contains(configuration.cluster.preferredLeader) {
+            warnings.append("\(loaded.failure("cluster.preferred-leader", "no member of the file has this name"))")
+        }
+        return warnings
     }
 
     private var malformedBucket: ConfigurationError? {

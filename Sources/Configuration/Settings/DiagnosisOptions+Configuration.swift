@@ -1,5 +1,4 @@
 import MoonraftAPIOptions
-import MoonraftCryptography
 import MoonraftDiagnosis
 import MoonraftStateMachine
 import MoonraftText
@@ -15,15 +14,13 @@ extension DiagnosisOptions {
         self.init()
         self.annotations = annotations
         self.members = members
+        clusterWideSettings = configuration.comparedTexts
+        describe(configuration)
+    }
+
+    /// Takes the settings in use, also after they have changed.
+    package mutating func describe(_ configuration: NodeConfiguration) {
         settings = configuration.texts
-        var shared = settings.filter { clusterWideSettingKeys.contains($0.key) }
-        // The rest of the setting names files, which may differ.
-        if let jwt = try? TokenOptions(authToken: configuration.auth.token) {
-            shared["auth.token"] = "jwt,sign-method=\(jwt.algorithm.rawValue),ttl=\(jwt.lifetime / .seconds(1))s"
-        } else {
-            shared["auth.token"] = "simple"
-        }
-        clusterWideSettings = shared
         facts.compactsAutomatically = configuration.compaction.automatic != .off
         facts.openClientURLs = configuration.exposedClientURLs
         facts.openPeerURLs = configuration.exposedPeerURLs
@@ -31,16 +28,6 @@ extension DiagnosisOptions {
 }
 
 extension NodeConfiguration {
-    /// Every setting as the file would have it, by key. The tables of plugins are not settings. A URL loses its user, password
-    /// and query, which may be credentials.
-    package var texts: [String: String] {
-        let credentials = #/://(?:[^/"]*@)?([^"?]*)[^"]*/#
-        return Dictionary(
-            uniqueKeysWithValues: Setting.all.map { setting in
-                (setting.key, Setting.text(setting.read(self)).replacing(credentials) { "://\($0.1)" })
-            })
-    }
-
     /// The client URLs that other machines can use without a certificate.
     package var exposedClientURLs: [String] { Self.exposed(clients.listeners, clientTLS) }
 

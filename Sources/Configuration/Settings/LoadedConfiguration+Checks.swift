@@ -139,7 +139,7 @@ extension LoadedConfiguration {
     }
 
     /// Reads the retention as etcd does: a plain number is hours or revisions, anything else a duration.
-    private mutating func resolveCompaction() throws(ConfigurationError) {
+    mutating func resolveCompaction() throws(ConfigurationError) {
         let key = "compaction.auto-retention"
         let text = configuration.compaction.retention
         let number = Int(text)
@@ -178,7 +178,7 @@ extension LoadedConfiguration {
     private static let recordOverheadBytes = 64 << 10
 
     /// The quota counts only pages in use. The file also has free pages, and a member stops when its map is full.
-    private static let mapBytesPerQuotaByte = 2
+    static let mapBytesPerQuotaByte = 2
 
     private mutating func checkSizes() throws(ConfigurationError) {
         let request = configuration.limits.maxRequestBytes
@@ -221,10 +221,6 @@ extension LoadedConfiguration {
         guard limits.connectionWindowBytes >= limits.streamWindowBytes else {
             throw failure("transport.connection-window", "must be at least transport.stream-window")
         }
-        if configuration.peers.pluginMismatch == .refuse {
-            warnings.append(
-                "peers.plugin-mismatch is \"refuse\", which now means \"warn\": members with other plugins stay")
-        }
         if request > 10 << 20 {
             warnings.append(
                 "limits.max-request-bytes is \(SettingText.text(size: request)), more than the recommended 10MiB")
@@ -232,7 +228,7 @@ extension LoadedConfiguration {
 
     }
 
-    private func checkWeights() throws(ConfigurationError) {
+    func checkWeights() throws(ConfigurationError) {
         let fairness = configuration.fairness
         let lists = [
             ("user", fairness.userWeights), ("role", fairness.roleWeights), ("prefix", fairness.prefixWeights),

@@ -13,6 +13,10 @@ package struct LoadedConfiguration: Sendable {
         case file(TOMLLocation)
         case environment(String)
         case flag(String)
+        /// A version of the cluster's settings.
+        case applied(UInt64)
+        /// A safeguard has replaced the member's own value.
+        case otherMembers
 
         package var description: String {
             switch self {
@@ -20,6 +24,8 @@ package struct LoadedConfiguration: Sendable {
             case .file(let location): location.description
             case .environment(let name): name
             case .flag(let spelling): spelling
+            case .applied(let number): "version \(number)"
+            case .otherMembers: "the other members"
             }
         }
     }
@@ -34,6 +40,12 @@ package struct LoadedConfiguration: Sendable {
     /// Flags for kinds of discovery that Moonraft lacks. They are errors unless the member has data.
     private(set) var unsupportedDiscovery: [EtcdFlags.Notice] = []
     private var origins: [String: Origin] = [:]
+    /// Values of the file that a variable or a flag has replaced.
+    private(set) var overriddenFileValues: [String: Setting.Value] = [:]
+    /// What precedes a relative path of the file.
+    private(set) var pathPrefix = ""
+    /// The quota with which `storage.map-size` was checked. A reload does not change it.
+    private(set) var quotaBytesAtStart: Int?
     /// The `[[cluster.member]]` tables, in file order.
     private(set) var clusterMembers: [ClusterMember] = []
     /// Where each section of the file begins.
@@ -43,6 +55,13 @@ package struct LoadedConfiguration: Sendable {
 
     /// Where the value of the setting with this key came from.
     package func origin(of key: String) -> Origin { origins[key] ?? .standard }
+
+    /// The same values, as if they were all defaults.
+    var withoutOrigins: LoadedConfiguration {
+        var copy = self
+        copy.origins = [:]
+        return copy
+    }
 
     /// Reads all sources and validates the result.
     ///
@@ -73,6 +92,8 @@ package struct LoadedConfiguration: Sendable {
             set(occurrence.setting, occurrence.value, .flag(occurrence.spelling))
         }
         try resolve(names)
+        pathPrefix = file.flatMap { RelativePath(".", in: $0) }.map { String($0.fromFile.dropLast()) } ?? ""
+        quotaBytesAtStart = configuration.storage.quotaBytes
     }
 
     /// The configurations of all members in the file, or of the selected member, or the only configuration.
@@ -103,7 +124,10 @@ package struct LoadedConfiguration: Sendable {
         try self.init(flags: CommandLineFlags(arguments), environment: environment)
     }
 
-    private mutating func set(_ setting: Setting, _ value: Setting.Value, _ origin: Origin) {
+    mutating func set(_ setting: Setting, _ value: Setting.Value, _ origin: Origin) {
+        if case .file = origins[setting.key], setting.read(configuration) != setting.defaultValue {
+            overriddenFileValues[setting.key] = setting.read(configuration)
+        }
         setting.write(&configuration, value)
         origins[setting.key] = origin
     }
@@ -224,7 +248,7 @@ package struct LoadedConfiguration: Sendable {
         return flags.file ?? variable
     }
 
-    private static let settingsByKey: [String: Setting] = {
+    static let settingsByKey: [String: Setting] = {
         var settings: [String: Setting] = [:]
         for setting in Setting.all { settings[setting.key] = setting }
         return settings
@@ -253,6 +277,10 @@ package struct LoadedConfiguration: Sendable {
             guard let value = table[name] else { continue }
             if section == "cluster", name == "member" {
                 clusterMembers = try ClusterMember.list(value)
+                continue
+            }
+            if Setting.retiredKeys.contains("\(section).\(name)") {
+                warnings.append("\(value.location): \(section).\(name) \(Setting.retirementWarning)")
                 continue
             }
             guard let setting = Self.settingsByKey["\(section).\(name)"] else {
@@ -304,7 +332,7 @@ package struct LoadedConfiguration: Sendable {
         return tables
     }
 
-    private static func unknownKey(_ key: String, _ location: TOMLLocation?) -> ConfigurationError {
+    static func unknownKey(_ key: String, _ location: TOMLLocation?) -> ConfigurationError {
         // The name may be correct but in the wrong section, or it may be etcd's.
         let name = String(key.split(separator: ".").last ?? "").replacing("_", with: "-")
         let moved =
@@ -362,6 +390,8 @@ package struct LoadedConfiguration: Sendable {
         for (name, text) in unknownVariables.sorted(by: { $0.key < $1.key }) {
             if let flag = EtcdFlags.flag(ofVariable: name) {
                 remark(try EtcdFlags.remarks(on: flag, text, givenAs: name))
+            } else if Setting.retiredKeys.contains(where: { Setting.environmentName(prefix: "MOONRAFT", $0) == name }) {
+                warnings.append("\(name) \(Setting.retirementWarning)")
             } else {
                 warnings.append("unrecognized environment variable \(name)")
             }
@@ -384,7 +414,7 @@ package struct LoadedConfiguration: Sendable {
     /// An error about a setting, with the location of its value.
     package func failure(_ key: String, _ message: String) -> ConfigurationError {
         switch origin(of: key) {
-        case .standard: ConfigurationError(message: "\(key): \(message)")
+        case .standard, .applied, .otherMembers: ConfigurationError(message: "\(key): \(message)")
         case .file(let location): ConfigurationError(location: location, message: "\(key): \(message)")
         case .environment(let name): ConfigurationError(message: "\(name): \(message)")
         case .flag(let spelling): ConfigurationError(message: "\(spelling): \(message)")

@@ -2,7 +2,6 @@ import MoonraftAPIOptions
 import MoonraftBackup
 import MoonraftBase
 import MoonraftLogging
-import MoonraftMVCC
 import MoonraftNode
 import MoonraftPeering
 import MoonraftPluginRuntime
@@ -86,17 +85,9 @@ package struct NodeConfiguration: Equatable, Sendable {
         /// Never empty after loading; sorted.
         package var advertise: [EndpointURL] = []
 
-        package enum PluginMismatch: String, CaseIterable, Sendable {
-            case warn, refuse
-        }
-
         /// Whether a member's certificate may name addresses other than the one it connects from.
         package var skipsAddressCheck = false
-        package var pluginMismatch = PluginMismatch.warn
         package var dialTimeout = Duration(PeerConfiguration().connectTimeout)
-        /// Messages waiting for one member.
-        package var queueMessages = PeerConfiguration().maxQueuedMessages
-        package var queueBytes = PeerConfiguration().maxQueuedBytes
         /// Longest time without progress.
         package var snapshotTimeout = Duration(PeerConfiguration().snapshotIdleTimeout)
         /// The limit for one transfer, in bytes per second.
@@ -125,6 +116,8 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var candidates: [InitialMember] = []
         package var stopWait = Duration.zero
         package var leaderPriority = ReplicaConfiguration().handOver.priority
+        package var preferredLeader = ""
+        package var allowsApply = true
         package var awaitsMigration = false
         /// Nil lets the cluster rise to the newest level.
         package var maxFeatureLevel: FeatureLevel?
@@ -134,6 +127,8 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var maxLearners = ReplicaConfiguration().maxLearners
         /// Zero: wait until all initial members have connected.
         package var bootstrapWait = ReplicaConfiguration().bootstrapWait
+
+        static let maxLeaderPriority = 100
 
         package var isManaged: Bool { size > 0 }
     }
@@ -209,6 +204,8 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var recipients: [String] = []
         package var s3Endpoint = ""
         package var s3Region = ""
+
+        package var isEnabled: Bool { !directory.isEmpty }
     }
 
     package struct Lease: Equatable, Sendable {
@@ -218,8 +215,6 @@ package struct NodeConfiguration: Equatable, Sendable {
 
     package struct Watch: Equatable, Sendable {
         package var progressNotifyInterval = APIOptions().progressNotifyInterval
-        /// Bytes of responses that wait for one stream's client.
-        package var streamBufferBytes = MessageLimits.streamBufferBytes
     }
 
     /// User authentication.
@@ -241,9 +236,6 @@ package struct NodeConfiguration: Equatable, Sendable {
         /// Zero means the limit of the cgroup, or else the memory of the machine.
         package var memoryBytes = 0
         package var maxResponseBytes = APIOptions().maxResponseBytes
-        package var rangeChunkKeys = MVCCConfiguration().rangeChunkKeys
-        package var replicaMailbox = nodeDefaults.mailboxCapacity
-        package var pendingProposals = ReplicaConfiguration().maxPendingProposals
         package var eventBusQueue = APIOptions().eventQueueLength
         /// Zero means the limit of open files minus 150.
         package var connections = 0

@@ -27,7 +27,7 @@ extension NodeOptions {
         replica.maxLearners = settings.cluster.maxLearners
         replica.bootstrapWait = settings.cluster.bootstrapWait
         replica.wantedMembers = settings.cluster.wantedMembers
-        replica.handOver.priority = settings.cluster.leaderPriority
+        replica.handOver.priority = settings.leaderPriority
         replica.maxFeatureLevel = settings.cluster.maxFeatureLevel
         replica.awaitsMigration = settings.cluster.awaitsMigration
         // With managed membership, only a formation may found a cluster.
@@ -42,11 +42,9 @@ extension NodeOptions {
         replica.backendBatchRecords = settings.storage.backendBatchLimit
         replica.requestTimeout = .seconds(5) + settings.raft.electionTimeout * 2
         replica.compactionBatch = settings.compaction.batchLimit
-        replica.archivesEntries = !settings.backup.directory.isEmpty && settings.backup.changeInterval != .zero
         replica.compactionPause = settings.compaction.sleepInterval
         replica.snapshotCount = UInt64(settings.raft.snapshotCount)
         replica.catchUpEntries = UInt64(settings.raft.snapshotCatchUpEntries)
-        replica.maxPendingProposals = settings.limits.pendingProposals
         memory = MemoryBudget(bytes: settings.limits.memoryBytes)
         replica.backendBatchBytes = memory.backlog / 4
         replica.maxPendingBytes = max(memory.maxBacklog, 4 * settings.limits.maxRequestBytes)
@@ -54,15 +52,10 @@ extension NodeOptions {
         store.maxSortBytes = machine.maxResponseBytes
         store.recentRecordBytes = min(store.recentRecordBytes, memory.recentRecords)
         slowApplyTime = settings.log.slowApply.limit
-        switch settings.compaction.automatic {
-        case .off: replica.autoCompaction = .off
-        case .periodic(let period):
-            replica.autoCompaction = .periodic(period)
-        case .revision(let count): replica.autoCompaction = .revision(retention: Int64(count))
-        }
-
-        replica.quotaCompaction = QuotaCompaction(
-            percent: settings.compaction.quotaPercent, retention: Int64(settings.compaction.quotaRetention))
+        let storage = StoragePolicy(settings)
+        replica.autoCompaction = storage.autoCompaction
+        replica.quotaCompaction = storage.quotaCompaction
+        replica.archivesEntries = storage.archivesEntries
 
         wal.segmentBytes = settings.storage.walSegmentBytes
         backend.checksums = settings.storage.checksums
@@ -73,15 +66,34 @@ extension NodeOptions {
         backend.mapBytes = UInt64(settings.storage.mapBytes)
         backend.readerTimeout = settings.storage.readerTimeout
         store.indexQuotaBytes = memory.index
-        store.rangeChunkKeys = settings.limits.rangeChunkKeys
-        machine.quotaBytes = Int64(settings.storage.quotaBytes ?? -1)
+        machine.quotaBytes = storage.quotaBytes
         machine.leaseCheckpointIntervalMilliseconds = settings.lease.checkpointInterval.wholeMilliseconds
-        mailboxCapacity = settings.limits.replicaMailbox
         slowDiskTime = settings.log.slowDisk.limit
         // A request can also be slow before it reaches the replica, for example in a plugin. Describe its proposal
         // then, too.
         maxEntryBytes = settings.limits.maxRequestBytes + Precondition.maxBytes + 1024
         tokenLifetime = .seconds(settings.auth.tokenSeconds)
+    }
+}
+
+extension StoragePolicy {
+    package init(_ settings: NodeConfiguration) {
+        self.init()
+        quotaBytes = Int64(settings.storage.quotaBytes ?? -1)
+        switch settings.compaction.automatic {
+        case .off: autoCompaction = .off
+        case .periodic(let period): autoCompaction = .periodic(period)
+        case .revision(let count): autoCompaction = .revision(retention: Int64(count))
+        }
+        quotaCompaction = QuotaCompaction(
+            percent: settings.compaction.quotaPercent, retention: Int64(settings.compaction.quotaRetention))
+        archivesEntries = settings.backup.isEnabled && settings.backup.changeInterval != .zero
+    }
+}
+
+extension NodeConfiguration {
+    package var leaderPriority: Int {
+        cluster.preferredLeader == member.name ? Cluster.maxLeaderPriority + 1 : cluster.leaderPriority
     }
 }
 
@@ -137,17 +149,15 @@ extension MemoryBudget {
 extension APIOptions {
     package init(_ settings: NodeConfiguration, _ memory: MemoryBudget) {
         self.init()
-        maxTxnSteps = settings.limits.maxTransactionSteps
+        setLimits(settings)
         prefixWeights = NodeConfiguration.Fairness.weights(settings.fairness.prefixWeights)
         maxBuiltResponseBytes = memory.builtResponse(settings.limits)
         maxProposalWindowBytes = memory.proposals
         maxBacklogBytes = memory.backlog
         eventQueueBytes = memory.events
         maxRequestBytes = settings.limits.maxRequestBytes
-        maxTxnOps = settings.limits.maxTransactionOperations
         // As in etcd: 1.5 election timeouts, rounded up to whole seconds.
         minimumLeaseTTLSeconds = Int64((settings.raft.electionTimeout.inSeconds * 1.5).rounded(.up))
-        quotaBytes = settings.storage.quotaBytes.map { Int64($0) }
         progressNotifyInterval = settings.watch.progressNotifyInterval
         eventQueueLength = settings.limits.eventBusQueue
         maxResponseBytes = settings.limits.maxResponseBytes
@@ -165,16 +175,29 @@ extension APIOptions {
         http.hosts = Set(settings.clients.hosts)
         leaderWait = TimeAmount(settings.raft.electionTimeout)
     }
+
+    /// Also changes them in a running server that has these options.
+    package func setLimits(_ settings: NodeConfiguration) {
+        maxTxnOps = settings.limits.maxTransactionOperations
+        maxTxnSteps = settings.limits.maxTransactionSteps
+        quotaBytes = settings.storage.quotaBytes.map { Int64($0) }
+    }
+}
+
+extension ClientWeights {
+    package init(_ settings: NodeConfiguration) {
+        self.init()
+        users = NodeConfiguration.Fairness.weights(settings.fairness.userWeights)
+        roles = NodeConfiguration.Fairness.weights(settings.fairness.roleWeights)
+    }
 }
 
 extension RPCServerConfiguration {
     package init(_ settings: NodeConfiguration, _ pool: MemoryPool) {
         self.init(
-            settings.transport.connection, settings.keepalive, requestBytes: settings.limits.maxRequestBytes,
-            streamBufferBytes: settings.watch.streamBufferBytes)
+            settings.transport.connection, settings.keepalive, requestBytes: settings.limits.maxRequestBytes)
         maxConnections = settings.limits.connections == 0 ? nil : settings.limits.connections
-        weights.users = NodeConfiguration.Fairness.weights(settings.fairness.userWeights)
-        weights.roles = NodeConfiguration.Fairness.weights(settings.fairness.roleWeights)
+        weights = ClientWeights(settings)
         memory = pool
     }
 }

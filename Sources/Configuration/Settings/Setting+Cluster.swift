@@ -21,13 +21,15 @@ extension Setting {
             """
             Imports the data directory in place if it belongs to a stopped etcd, and keeps etcd's files in member.etcd. \
             A directory that etcdutl has just restored needs no such request.
-            """),
+            """
+        ).belonging(to: .member, .startOnly),
         .string(
             "member.etcd-wal-dir", \.member.etcdLogDirectory, flag: "wal-dir",
             """
             Where an import finds etcd's write-ahead log, if it is not in the data directory. The node's own log is \
             always in the data directory.
-            """),
+            """
+        ).belonging(to: .member, .startOnly),
     ]
 
     static let clients: [Setting] = [
@@ -104,27 +106,10 @@ extension Setting {
             """
             Lets a member connect from an address that its certificate does not name, for example behind NAT.
             """),
-        .choice(
-            "peers.plugin-mismatch", \.peers.pluginMismatch,
-            """
-            Members with different plugins continue to vote and replicate. The log, /readyz and a metric report the \
-            difference. "refuse" is still accepted, for files written before 0.3.0, and means the same.
-            """),
         .duration(
             "peers.dial-timeout", \.peers.dialTimeout, in: .milliseconds(100)...(.seconds(60)),
             """
             Timeout for connecting to another member. The connection is then retried.
-            """),
-        .integer(
-            "peers.queue-messages", \.peers.queueMessages, in: 64...1_000_000, unit: "messages",
-            """
-            Messages that may be queued for one member. Beyond this limit the newest messages are dropped; Raft \
-            resends them.
-            """),
-        .size(
-            "peers.queue-bytes", \.peers.queueBytes, in: (1 << 20)...(4 << 30),
-            """
-            The same limit in bytes. It bounds the memory for one slow member.
             """),
         .duration(
             "peers.snapshot-timeout", \.peers.snapshotTimeout, in: .seconds(1)...(.seconds(3600)),
@@ -146,35 +131,41 @@ extension Setting {
             """
             Members at the first start, as NAME=URL pairs joined by commas; must name this member with the URLs of \
             peers.advertise. Empty means this member alone. Ignored once the data directory exists.
-            """),
+            """
+        ).belonging(to: .member, .startOnly),
         .choice(
             "cluster.initial-state", \.cluster.initialState, flag: "initial-cluster-state",
             """
             Whether the first start bootstraps a new cluster or joins an existing one. Ignored once the data directory \
             exists. With cluster.size, members find that out themselves, and "existing" only forbids a new cluster.
-            """),
+            """
+        ).belonging(to: .member, .startOnly),
         .string(
             "cluster.initial-token", \.cluster.initialToken, flag: "initial-cluster-token",
             """
             Used to derive the cluster id at the first start, so two clusters with the same addresses never mix. A member that \
             joins or has data needs none.
-            """),
+            """
+        ).belonging(to: .member, .startOnly),
         .string(
             "cluster.discovery-srv", \.cluster.discoveryDomain, flag: "discovery-srv",
             """
             A domain whose SRV records _etcd-server-ssl._tcp and _etcd-server._tcp name the members at the first start, \
             in place of cluster.initial.
-            """),
+            """
+        ).belonging(to: .member, .startOnly),
         .string(
             "cluster.discovery-srv-name", \.cluster.discoveryService, flag: "discovery-srv-name",
-            "NAME for the records _etcd-server-NAME._tcp, if one domain has several clusters."),
+            "NAME for the records _etcd-server-NAME._tcp, if one domain has several clusters."
+        ).belonging(to: .member, .startOnly),
         .integer(
             "cluster.size", \.cluster.size, in: 0...ClusterMember.maxCount, unit: "members",
             """
             Turns managed membership on: the cluster adds, promotes, replaces and removes members until it has the \
             first SIZE of cluster.peer-pattern, [[cluster.member]] or cluster.initial. A running member notices when \
             its file changes this. 0 leaves the membership to the operator.
-            """),
+            """
+        ).belonging(to: .member, .live),
         .string(
             "cluster.peer-pattern", \.cluster.peerPattern,
             """
@@ -192,11 +183,26 @@ extension Setting {
             new size.
             """),
         .integer(
-            "cluster.leader-priority", \.cluster.leaderPriority, in: 0...100, unit: "points",
+            "cluster.leader-priority", \.cluster.leaderPriority, in: 0...NodeConfiguration.Cluster.maxLeaderPriority,
+            unit: "points",
             """
             The healthy member with the highest priority leads, unless its disk is clearly slower than another's. Among \
-            equals, disk and distance decide. SIGHUP applies a change in the file.
-            """),
+            equals, disk and distance decide.
+            """
+        ).belonging(to: .member, .live),
+        .string(
+            "cluster.preferred-leader", \.cluster.preferredLeader,
+            """
+            The name of a member that ranks above every cluster.leader-priority. Empty prefers none.
+            """
+        ).belonging(to: .cluster, .live),
+        .boolean(
+            "cluster.allow-apply", \.cluster.allowsApply,
+            """
+            Whether this member accepts and uses the settings of `moonctl config apply`. Switch it off where a tool such \
+            as Helm owns the files.
+            """
+        ).belonging(to: .cluster, .restart),
         .string(
             "cluster.max-feature-level", \.cluster.maxFeatureLevelName,
             kind: .choice([NodeConfiguration.Cluster.newestLevelName] + FeatureLevel.allCases.map(\.description)),
@@ -215,25 +221,29 @@ extension Setting {
             """
             Like cluster.force-new-cluster, but only on the member with this name, so all members can keep the same \
             configuration. It works once, until the member has started without it.
-            """),
+            """
+        ).belonging(to: .member, .startOnly),
         .boolean(
             "cluster.force-new-cluster", \.cluster.forcesNewCluster, flag: "force-new-cluster",
             """
             Makes this member the only one of its cluster, after the others are lost for good. As a flag it works at \
             every start; in a file or a variable, only once, until the member has started without it.
-            """),
+            """
+        ).belonging(to: .member, .startOnly),
         .boolean(
             "cluster.strict-reconfig-check", \.cluster.strictReconfigurationCheck, flag: "strict-reconfig-check",
             """
             Rejects membership changes that would leave too few started and connected members for a quorum. Disable it \
             only to repair a cluster by hand.
-            """),
+            """
+        ).belonging(to: .cluster, .restart),
         .integer(
             "cluster.max-learners", \.cluster.maxLearners, in: 1...64, unit: "members", flag: "max-learners",
             """
             Maximum number of learners (non-voting members). The leader replicates all data to each of them. The \
             leader's setting applies.
-            """),
+            """
+        ).belonging(to: .cluster, .restart),
         .duration(
             "cluster.founding-wait", \.cluster.bootstrapWait, in: .zero...(.seconds(86_400)),
             """
@@ -241,7 +251,8 @@ extension Setting {
             votes. They report whether it has lost its data, which a member that is down cannot do. 0s waits until all \
             have connected, or for 10 s after a member of the running cluster has. With any other value, a majority of \
             empty members can begin an empty cluster.
-            """),
+            """
+        ).belonging(to: .member, .startOnly),
     ]
 
     static let raft: [Setting] = [
@@ -251,19 +262,22 @@ extension Setting {
             """
             Time between two heartbeats of the leader, and the tick of the node's clock. About the round trip between \
             members. The flag takes plain milliseconds too.
-            """),
+            """
+        ).belonging(to: .cluster, .restart),
         .duration(
             "raft.election-timeout", \.raft.electionTimeout, in: .milliseconds(5)...(.seconds(50)),
             flag: Flag("election-timeout", plainNumberIsMilliseconds: true, beyondBounds: .error),
             """
             Time without a heartbeat after which a member starts an election; at least five heartbeat intervals. Also \
             bounds the shortest lease. The flag takes plain milliseconds too.
-            """),
+            """
+        ).belonging(to: .cluster, .restart),
         .boolean(
             "raft.pre-vote", \.raft.preVote, flag: "pre-vote",
             """
             Asks for votes before incrementing the term, so a partitioned member does not disrupt the leader.
-            """),
+            """
+        ).belonging(to: .cluster, .restart),
         .integer(
             "raft.snapshot-count", \.raft.snapshotCount, in: 1...100_000_000, unit: "entries",
             flag: Flag("snapshot-count", zeroIsDefault: true),

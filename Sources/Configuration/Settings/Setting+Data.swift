@@ -60,7 +60,8 @@ extension Setting {
             """
             Size of the database at which writes are rejected and the NOSPACE alarm is raised. 0 means 2GiB; "off" or \
             a negative number disables the quota. Keep it well below the free disk space.
-            """),
+            """
+        ).belonging(to: .cluster, .live),
     ]
 
     static let compaction: [Setting] = [
@@ -68,13 +69,15 @@ extension Setting {
             "compaction.auto-mode", \.compaction.mode, flag: "auto-compaction-mode",
             """
             How compaction.auto-retention is read: as time, or as a number of revisions.
-            """),
+            """
+        ).belonging(to: .cluster, .live),
         .string(
             "compaction.auto-retention", \.compaction.retention, kind: .retention, flag: "auto-compaction-retention",
             """
             History to keep. Periodic: a duration, or a plain number of hours. Revision: a number of revisions. 0 \
             switches automatic compaction off.
-            """),
+            """
+        ).belonging(to: .cluster, .live),
         .integer(
             "compaction.batch-limit", \.compaction.batchLimit, in: 1...1_000_000, unit: "revisions",
             flag: "compaction-batch-limit",
@@ -93,12 +96,14 @@ extension Setting {
             """
             Percentage of storage.quota at which history is compacted, so it never fills the database. 0 disables \
             this: if a program accidentally overwrites keys, the history holds the only good values.
-            """),
+            """
+        ).belonging(to: .cluster, .live),
         .integer(
             "compaction.quota-retention", \.compaction.quotaRetention, in: 0...1_000_000_000, unit: "revisions",
             """
             Newest revisions that such a compaction keeps, for watchers that have to catch up.
-            """),
+            """
+        ).belonging(to: .cluster, .live),
     ]
 
     static let backup: [Setting] = [
@@ -108,55 +113,65 @@ extension Setting {
             Where the archive of backups is: a directory, or "s3://BUCKET/PREFIX". Empty disables backups. One member writes \
             the archive, and another takes over if it is down or fails, so set this on every member. Prefer a place on \
             another machine that all members share.
-            """),
+            """
+        ).belonging(to: .clusterLocation, .live),
         .duration(
             "backup.interval", \.backup.interval, in: .seconds(1)...(.seconds(31_536_000)),
             """
             Time between two base backups, which are copies of the whole database.
-            """),
+            """
+        ).belonging(to: .cluster, .live),
         .integer(
             "backup.keep", \.backup.keep, in: 1...100_000, unit: "backups",
             """
             Base backups to keep, with the changes since the oldest one. Older ones are deleted once a new one is checked, \
             or if the volume is full. Backups of other data, such as those from before a restore, always stay.
-            """),
+            """
+        ).belonging(to: .cluster, .live),
         .duration(
             "backup.retention", \.backup.retention, in: .zero...(.seconds(315_360_000)),
             """
             Every second of this time stays restorable, even if that takes more base backups than backup.keep. 0 means \
             (keep - 1) × interval.
-            """),
+            """
+        ).belonging(to: .cluster, .live),
         .duration(
             "backup.change-interval", \.backup.changeInterval, in: .zero...(.seconds(3_600)),
             """
             Time between two uploads of the committed changes, which is how much you can lose. 0 archives only base backups.
-            """),
+            """
+        ).belonging(to: .cluster, .live),
         .strings(
             "backup.recipients", \.backup.recipients,
             """
             Public keys of age ("age1…"). The archive is encrypted so that each of their secret keys can read it. Without \
             any, it is not encrypted.
-            """),
+            """
+        ).belonging(to: .cluster, .live),
         .string(
             "backup.s3-endpoint", \.backup.s3Endpoint,
             """
             URL of an S3-compatible server. Empty means AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, or else Amazon S3.
-            """),
+            """
+        ).belonging(to: .clusterLocation, .live),
         .string(
             "backup.s3-region", \.backup.s3Region,
             """
             Region of the bucket. Empty means AWS_REGION, AWS_DEFAULT_REGION, or else us-east-1.
-            """),
+            """
+        ).belonging(to: .clusterLocation, .live),
         .boolean(
             "backup.every-member", \.backup.everyMember,
             """
             Lets every member make its own backups.
-            """),
+            """
+        ).belonging(to: .cluster, .live),
         .string(
             "backup.allow-cluster", \.backup.allowedCluster,
             """
             Id of a cluster that may write into the archive although it holds backups of another cluster.
-            """),
+            """
+        ).belonging(to: .cluster, .live),
     ]
 
     static let lease: [Setting] = [
@@ -175,12 +190,6 @@ extension Setting {
             flag: "watch-progress-notify-interval",
             """
             Time without events after which a watcher that asked for progress notifications gets the current revision.
-            """),
-        .size(
-            "watch.stream-buffer", \.watch.streamBufferBytes, in: (16 << 10)...(1 << 30),
-            """
-            Response bytes buffered for one stream whose client does not read. Beyond this limit its watchers fall \
-            behind and catch up from history, which costs no memory.
-            """),
+            """)
     ]
 }

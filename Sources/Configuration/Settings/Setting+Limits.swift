@@ -9,20 +9,23 @@ extension Setting {
             Largest write request, as it is stored in the log. Large requests delay all others. A member stops if its \
             storage.wal-segment-size is too small for a request that another member accepted, so raise that on every \
             member first.
-            """),
+            """
+        ).belonging(to: .cluster, .restart),
         .integer(
             "limits.max-txn-ops", \.limits.maxTransactionOperations, in: 1...1_000_000, unit: "operations",
             flag: "max-txn-ops",
             """
             Maximum number of compares, and of operations in one branch, of a transaction. A transaction is applied in \
             one step.
-            """),
+            """
+        ).belonging(to: .cluster, .live),
         .integer(
             "limits.max-txn-steps", \.limits.maxTransactionSteps, in: 1...1_000_000_000, unit: "steps",
             """
             Work that a transaction which writes may cause on every member. Comparing a key is one step, returning one about \
             17, and so is each KiB. The default takes about 15 ms. Deleting keys does not count.
-            """),
+            """
+        ).belonging(to: .cluster, .live),
         .size(
             "limits.memory", \.limits.memoryBytes, in: 0...(16 << 40),
             """
@@ -33,22 +36,6 @@ extension Setting {
             "limits.max-response-bytes", \.limits.maxResponseBytes, in: (1 << 20)...Int(Int32.max),
             """
             Largest response. The default is gRPC's maximum. A large range is sent in parts, so it needs little memory.
-            """),
-        .integer(
-            "limits.range-chunk-keys", \.limits.rangeChunkKeys, in: 16...1_000_000, unit: "keys",
-            """
-            Keys that a range reads before it yields to a waiting write. The result still comes from one revision.
-            """),
-        .integer(
-            "limits.replica-mailbox", \.limits.replicaMailbox, in: 64...10_000_000, unit: "messages",
-            """
-            Messages that may wait for the replica. Beyond this limit writes and reads are held back.
-            """),
-        .integer(
-            "limits.pending-proposals", \.limits.pendingProposals, in: 16...10_000_000, unit: "entries",
-            """
-            Requests that may wait for their log entry, for a leader or for the leader's response. Beyond this limit \
-            writes and reads are held back.
             """),
         .integer(
             "limits.event-bus-queue", \.limits.eventBusQueue, in: 16...10_000_000, unit: "events",
@@ -70,18 +57,21 @@ extension Setting {
             """
             Weights of users or of names in certificates, from 0.01 to 100, such as ["kube-apiserver=8"]. All others have \
             the weight 1.
-            """),
+            """
+        ).belonging(to: .cluster, .live),
         .strings(
             "fairness.role-weights", \.fairness.roleWeights,
             """
             Weights of the users who have a role, such as ["batch=0.25"]. The highest one counts, unless the user has its own.
-            """),
+            """
+        ).belonging(to: .cluster, .live),
         .strings(
             "fairness.prefix-weights", \.fairness.prefixWeights,
             """
             Weights of requests by their keys, such as ["/registry/leases/=4", "/registry/events/=0.25"]. The longest \
             prefix counts. It multiplies the weight of the client.
-            """),
+            """
+        ).belonging(to: .cluster, .live),
     ]
 
     static let transport: [Setting] = [

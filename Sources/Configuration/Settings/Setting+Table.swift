@@ -54,13 +54,15 @@ extension Setting {
             """
             Type of token that a user gets at login. "simple" is a random string that is replicated to all members. \
             "jwt,sign-method=ES256,priv-key=FILE,pub-key=FILE,ttl=10m" is a signed token: it survives a restart, and \
-            any change of users or roles invalidates it. Must be the same on all members.
-            """),
+            any change of users or roles invalidates it.
+            """
+        ).belonging(to: .cluster, .restart),
         .integer(
             "auth.token-ttl", \.auth.tokenSeconds, in: 1...31_536_000, unit: "seconds", flag: "auth-token-ttl",
             """
             How long a simple token stays valid after its last use.
-            """),
+            """
+        ).belonging(to: .cluster, .restart),
         .integer(
             "auth.bcrypt-cost", \.auth.bcryptCost, in: 4...31, unit: "doublings",
             flag: Flag("bcrypt-cost", beyondBounds: .useDefault),
@@ -79,13 +81,15 @@ extension Setting {
             """
             Serves Status and LeaseKeepAlive without a login, as etcd did up to 3.5.16. RabbitMQ and etcd grpc-proxy need \
             it. Anyone who can connect can then keep any lease alive.
-            """),
+            """
+        ).belonging(to: .cluster, .restart),
         .boolean(
             "auth.password-change-ends-watches", \.auth.passwordChangeEndsWatches, flag: "password-change-ends-watches",
             """
             Ends the running watches of a user whose password changes. Some clients do not log in again then. Watches \
             always end when their user is deleted or loses the permission.
-            """),
+            """
+        ).belonging(to: .cluster, .restart),
     ]
 
     private static let log: [Setting] = [
@@ -177,7 +181,8 @@ extension Setting {
             """
             each: a request waits for the record of every required audit plugin (failure.audit = "closed"). any: one \
             of them is enough, but a write that none of them records is rejected.
-            """),
+            """
+        ).belonging(to: .cluster, .restart),
         .duration(
             "plugins.audit-timeout", \.plugins.auditTimeout, in: .milliseconds(100)...(.seconds(600)),
             """
@@ -189,6 +194,7 @@ extension Setting {
             """
             Values of keys below these prefixes are never written to a plugin's files or to the log. Plugins that \
             evaluate requests still see them.
-            """),
+            """
+        ).belonging(to: .cluster, .restart),
     ]
 }

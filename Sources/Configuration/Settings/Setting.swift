@@ -61,6 +61,22 @@ package struct Setting: Sendable {
         package init(stringLiteral name: String) { self.init(name) }
     }
 
+    package enum Scope: Sendable {
+        case member
+        /// All members should have the same value, and `moonctl doctor` reports a difference.
+        case cluster
+        /// A place that the cluster shares. Each member may know it by another path or address.
+        case clusterLocation
+    }
+
+    /// When a new value takes effect.
+    package enum Effect: Sendable {
+        case live
+        case restart
+        /// It only steers a start, so a running member has no reason to restart for it.
+        case startOnly
+    }
+
     /// Section and name in the file, joined by a dot.
     package let key: String
     package let kind: Kind
@@ -71,6 +87,8 @@ package struct Setting: Sendable {
     package let reason: String
     let read: @Sendable (NodeConfiguration) -> Value
     let write: @Sendable (inout NodeConfiguration, Value) -> Void
+    package internal(set) var scope = Scope.member
+    package internal(set) var effect = Effect.restart
 
     package var defaultValue: Value { read(NodeConfiguration()) }
 

@@ -33,7 +33,7 @@ struct Moonctl: AsyncParsableCommand {
             """,
         subcommands: [
             AlarmCommands.self, AuditCommand.self, AuthCommands.self, CallCommand.self, CompactionCommand.self,
-            ContextCommands.self, CreateSecretsCommand.self,
+            ConfigCommands.self, ContextCommands.self, CreateSecretsCommand.self,
             DefragCommand.self, DelCommand.self, DoctorCommand.self, EditCommand.self, ElectCommand.self,
             EndCommand.self, EndpointCommands.self,
             ExportCommand.self, GetCommand.self, HistoryCommand.self, ImportCommand.self, LeaseCommands.self,

@@ -6,7 +6,7 @@ struct ConfigCommand: ParsableCommand {
         commandName: "config",
         abstract: "Print all settings with their defaults, as a commented TOML file.")
 
-    @Flag(help: "Print the effective settings, and where each value comes from.")
+    @Flag(help: "Print what the file, variables and flags give together. `moonctl config show` asks running members.")
     var effective = false
 
     @Flag(help: "List the members of the configuration file with their client URLs.")

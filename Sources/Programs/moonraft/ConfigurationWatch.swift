@@ -1,79 +1,107 @@
+import Glibc
 import Logging
 import MoonraftBase
 import MoonraftSettings
 import MoonraftTOML
 import MoonraftThreads
 
-/// Follows the configuration file of a member with managed membership, because nothing in a pod can send it a signal.
-/// Other members read it again only at SIGHUP.
+/// Follows the configuration file, so a member can tell what waits for SIGHUP or a restart. With managed membership it also takes
+/// the wanted members from there, because nothing in a pod can send a signal.
 struct ConfigurationWatch {
     private static let interval: Duration = .seconds(1)
 
-    /// The last configuration that passed all checks.
+    /// The last configuration whose members were accepted.
     private(set) var loaded: LoadedConfiguration
-    private(set) var leaderPriority: Int
+    /// The last configuration that was valid.
+    private(set) var latest: LoadedConfiguration
+    /// Why the file, as it is now, cannot be loaded.
+    private(set) var fileProblem: String?
+    /// Why its members were not accepted.
+    private(set) var membersProblem: String?
+    /// How often the file has been loaded again.
+    private(set) var loadCount = 0
     private let flags: CommandLineFlags
     private let logger: Logger
-    /// The text at the last check; nil before the first.
-    private var text: String?
+    /// The version of the file at the last check; nil before the first.
+    private var version: [Int]?
     private var checkedAt: Instant = .distantPast
 
     init(_ loaded: LoadedConfiguration, flags: CommandLineFlags, logger: Logger) {
         self.loaded = loaded
-        leaderPriority = loaded.configuration.cluster.leaderPriority
+        latest = loaded
         self.flags = flags
         self.logger = logger
     }
 
-    /// Reads the file at most once a second.
+    /// Looks at the file at most once a second.
     ///
     /// - Parameter isMember: a member accepts only another size. A file that is half written could name other members.
     /// - Returns: whether `loaded` has changed.
+    @discardableResult
     mutating func update(isMember: Bool) -> Bool {
         let now = Instant.now
-        let old = loaded.configuration
-        guard old.cluster.isManaged, let file = loaded.file, now - checkedAt >= Self.interval else {
-            return false
-        }
+        guard let file = loaded.file ?? flags.etcdFile, now - checkedAt >= Self.interval else { return false }
         checkedAt = now
-        guard let latest = try? ConfigurationFile.read(file), latest != text else { return false }
-        text = latest
-        do {
-            let new = try LoadedConfiguration(flags)
-            let settings = new.configuration
-            guard settings.cluster.isManaged, settings.member == old.member,
-                settings.peers.advertise == old.peers.advertise
-            else { throw ConfigurationError(message: "another identity, or the end of cluster.size, needs a restart") }
-            if isMember, let wanted = old.cluster.wantedMembers,
-                settings.cluster.wantedMembers?.differsOnlyInSize(from: wanted) != true
-            {
-                throw ConfigurationError(message: "only the size can change without a restart")
-            }
-            loaded = new
-            adoptLeaderPriority(of: new)
-        } catch {
-            logger.warning("the file has changed, but the wanted members stay", metadata: ["reason": "\(error)"])
-        }
-        let size = loaded.configuration.cluster.size
-        if size != old.cluster.size { logger.info("the wanted members have changed", metadata: ["size": "\(size)"]) }
+        guard let current = Self.version(of: file), exchange(&version, with: current) != current else { return false }
+        let old = loaded.configuration
+        reload(isMember: isMember)
         return loaded.configuration != old
     }
 
-    /// - Returns: whether `leaderPriority` has changed.
-    mutating func reloadLeaderPriority() -> Bool {
-        guard loaded.file != nil else { return false }
-        let old = leaderPriority
+    mutating func reload(isMember: Bool) {
+        if [loaded.file, flags.etcdFile].compactMap(\.self).contains(where: Self.isStream) { return }
+        loadCount += 1
+        fileProblem = nil
+        membersProblem = nil
         do {
-            adoptLeaderPriority(of: try LoadedConfiguration(flags))
+            let new = try LoadedConfiguration(flags)
+            try ScheduledBackups.check(new.configuration)
+            latest = new
         } catch {
-            logger.warning("the file is invalid, so the leader priority stays", metadata: ["reason": "\(error)"])
+            fileProblem = "The file is invalid, so the settings stay and a restart would fail: \(error)."
+            if loaded.configuration.cluster.isManaged { warnOfMembers(error) }
+            return
         }
-        return leaderPriority != old
+        guard loaded.configuration.cluster.isManaged || latest.configuration.cluster.isManaged else { return }
+        do {
+            try acceptMembers(isMember: isMember)
+        } catch {
+            membersProblem = "The file names other members: \(error)."
+            warnOfMembers(error)
+        }
     }
 
-    private mutating func adoptLeaderPriority(of new: LoadedConfiguration) {
-        let priority = new.configuration.cluster.leaderPriority
-        guard exchange(&leaderPriority, with: priority) != priority else { return }
-        logger.info("the leader priority has changed", metadata: ["priority": "\(priority)"])
+    private static func version(of path: String) -> [Int]? {
+        var status = stat()
+        guard stat(path, &status) == 0 else { return nil }
+        return [Int(truncatingIfNeeded: status.st_ino), status.st_size, status.st_ctim.tv_sec, status.st_ctim.tv_nsec]
+    }
+
+    /// A pipe can be read only once.
+    private static func isStream(_ path: String) -> Bool {
+        var status = stat()
+        return stat(path, &status) == 0 && status.st_mode & S_IFMT != S_IFREG
+    }
+
+    private mutating func acceptMembers(isMember: Bool) throws {
+        let old = loaded.configuration
+        let new = latest.configuration
+        guard let wanted = old.cluster.wantedMembers, new.cluster.isManaged, new.member == old.member,
+            new.peers.advertise == old.peers.advertise
+        else {
+            throw ConfigurationError(
+                message: "another identity, or the beginning or end of cluster.size, needs a restart")
+        }
+        if isMember, new.cluster.wantedMembers?.differsOnlyInSize(from: wanted) != true {
+            throw ConfigurationError(message: "only the size can change without a restart")
+        }
+        loaded = latest
+        if new.cluster.size != old.cluster.size {
+            logger.info("the wanted members have changed", metadata: ["size": "\(new.cluster.size)"])
+        }
+    }
+
+    private func warnOfMembers(_ error: any Error) {
+        logger.warning("the file has changed, but the wanted members stay", metadata: ["reason": "\(error)"])
     }
 }

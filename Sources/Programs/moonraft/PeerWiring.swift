@@ -39,13 +39,16 @@ final class PeerWiring: PeerLinks, PeerInbox {
     private let rates: PluginRates
     /// The newest backups of all members.
     let backups = SharedBackups()
+    private let memberSettings: MemberSettings
     /// The information that this member sends in its Hello message.
     private let peerInfo: Mutex<PeerInfo>
 
     init(
-        node: Node, loaded: LoadedConfiguration, plugins: PluginSet, tls: PeerTLS, logger: Logger
+        node: Node, settings memberSettings: MemberSettings, plugins: PluginSet, tls: PeerTLS, logger: Logger
     ) throws {
+        let loaded = memberSettings.current.own
         let settings = loaded.configuration
+        self.memberSettings = memberSettings
         self.node = node
         members = Mutex(node.members)
         peerInfo = Mutex(node.peerInfo)
@@ -55,6 +58,7 @@ final class PeerWiring: PeerLinks, PeerInbox {
         rates.setMembers(node.members.count)
         var identity = memberIdentity(settings)
         identity.plugins = plugins.fingerprints
+        identity.settings = loaded.announcement
         identity.run = .random(in: 1 ... .max)
         let transport = try PeerTransport(
             identity: identity, members: node.members, configuration: PeerConfiguration(settings, tls),
@@ -79,6 +83,8 @@ final class PeerWiring: PeerLinks, PeerInbox {
         agreement.changed(plugins)
         current?.setPlugins(plugins.fingerprints)
     }
+
+    func announceSettings() { current?.setSettings(memberSettings.current.own.announcement) }
 
     /// This member as its peers know it.
     func memberIdentity(_ settings: NodeConfiguration) -> PeerIdentity {
@@ -145,6 +151,7 @@ final class PeerWiring: PeerLinks, PeerInbox {
         rates.setMembers(members.count)
         agreement.keep(members.lazy.map(\.id))
         backups.keep(members.map(\.id))
+        memberSettings.setMembers(members)
         current?.setMembers(members, removed: Set(removed))
     }
 
@@ -198,6 +205,7 @@ final class PeerWiring: PeerLinks, PeerInbox {
         agreement.reported(by: peer.memberID, name: peer.shownName, peer.plugins)
         feeds.received(peer.feeds, from: peer.memberID)
         rates.received(peer.rates, from: peer.memberID)
+        memberSettings.received(peer.settings, from: peer.memberID)
         backups.received(peer.backups, from: peer.memberID, at: secondsSince1970())
     }
 
@@ -243,8 +251,6 @@ extension PeerConfiguration {
         versionPage = ProductVersion.json
         let peers = settings.peers
         connectTimeout = TimeAmount(peers.dialTimeout)
-        maxQueuedMessages = peers.queueMessages
-        maxQueuedBytes = peers.queueBytes
         snapshotIdleTimeout = TimeAmount(peers.snapshotTimeout)
         snapshotBytesPerSecond = peers.snapshotRate
         maxSnapshotBytes = UInt64(settings.storage.mapBytes)

@@ -39,7 +39,11 @@ final class RunningNode {
     private let tls: ClientTLS?
     private let peerTLS: PeerTLS
     private let evicted: Eviction
-    private let backups: ScheduledBackups?
+    private let backups: ScheduledBackups
+    private let memberSettings: MemberSettings
+    private var settingsReporter: SettingsReporter
+    /// The `ConfigurationWatch.loadCount` that `memberSettings` has seen.
+    private var fileLoadCount = 0
     private let users: DeclaredUsers?
     private let traces: TraceExporter?
     private var hasCaughtUp = false
@@ -81,7 +85,8 @@ final class RunningNode {
         events.open(as: node.memberID)
         let fingerprints = Fingerprints(settings, clients: tls?.credentials, peers: peerTLS.credentials.first)
         users = try DeclaredUsers(settings.auth, node, fingerprints, logger: logger)
-        peers = try PeerWiring(node: node, loaded: loaded, plugins: plugins.set, tls: peerTLS, logger: logger)
+        memberSettings = MemberSettings(loaded, node)
+        peers = try PeerWiring(node: node, settings: memberSettings, plugins: plugins.set, tls: peerTLS, logger: logger)
         let wiring = peers
         policy = PolicyEngine(
             set: plugins.set, directory: plugins.directory, environment: plugins.environment,
@@ -95,7 +100,7 @@ final class RunningNode {
             wiring.setPlugins($0)
         }
         sharedPlugins.start()
-        backups = try ScheduledBackups(settings, node, peers)
+        backups = try ScheduledBackups(memberSettings, node, peers)
         traces = tracing.map { TraceExporter($0, report: report) }
         let pool = MemoryPool { [budget = options.memory, store = node.store] in
             budget.pool(indexBytesInUse: store.indexBytesInUse)
@@ -107,10 +112,12 @@ final class RunningNode {
         serving.diagnosis = DiagnosisOptions(settings, annotations: annotations) { wiring.lookup().members }
         serving.diagnosis.fingerprints = { fingerprints.all(plugins: wiring.agreement.own) }
         serving.traces = traces
-        if let backups { serving.backupState = { backups.consoleState } }
+        serving.backupState = { [backups] in backups.consoleState }
+        serving.settings = memberSettings
+        settingsReporter = SettingsReporter(memberSettings.current.inUse, serving, logger: logger)
         serving.otherMetrics = { [tls, peerTLS, backups, traces] out in
             traces?.writeMetrics(to: &out)
-            backups?.writeMetrics(to: &out)
+            backups.writeMetrics(to: &out)
             TLSMetrics.write([(.client, tls.map { [$0.credentials] } ?? []), (.peer, peerTLS.credentials)], to: &out)
             tls?.writeMetrics(to: &out)
         }
@@ -120,6 +127,7 @@ final class RunningNode {
             policy: policy,
             admin: reloader.administration, peers: { wiring.counters },
             agreement: wiring.agreement, logger: logger, fatal: fatal)
+        followSettings(serving)
         peers.serveQueries(server.peerQueryHandler)
         survey = PeerSurvey(node, settings, tls: peerTLS, peers: peers)
         try survey?.askBeforeServing(settings)
@@ -130,6 +138,18 @@ final class RunningNode {
         server.startMonitor()
         waitUntilServable()
         try listen()
+    }
+
+    /// Hands each change of the settings to the parts that use them. The backups look for themselves.
+    private func followSettings(_ options: APIOptions) {
+        memberSettings.follow { [node, server] settings in
+            node.setStoragePolicy(StoragePolicy(settings))
+            node.setLeaderPriority(settings.leaderPriority)
+            options.setLimits(settings)
+            server.setWeights(
+                ClientWeights(settings), prefixes: NodeConfiguration.Fairness.weights(settings.fairness.prefixWeights))
+        }
+        settingsReporter.report(memberSettings.current)
     }
 
     private func waitUntilServable() {
@@ -163,7 +183,7 @@ final class RunningNode {
             let metrics = try server.makeMetricsServer()
             try Listeners.serve(on: "metrics.listen", settings.metrics.listen, of: loaded, metrics, tls)
         }
-        backups?.start()
+        backups.follow()
         if node.status.serving == .awaitingMigration {
             logger.info("this member serves no clients until `moonctl migrate --cut-over` has finished")
         }
@@ -195,16 +215,36 @@ final class RunningNode {
 
     /// Applies what has changed in the configuration file and in the volumes of plugins.
     func follow(_ watch: inout ConfigurationWatch) {
-        if watch.update(isMember: true) {
-            node.setWantedMembers(watch.loaded.configuration.cluster.wantedMembers)
-            node.setLeaderPriority(watch.leaderPriority)
-        }
+        watch.update(isMember: true)
+        if fileLoadCount != watch.loadCount { takeFile(from: watch, isSignalled: false) }
+        backups.follow()
+        settingsReporter.report(memberSettings.current)
         if loaded.configuration.cluster.isManaged {
             ForceRequest(watch.loaded, logger).follow(hasLeader: peers.lookup().hasLeader)
         }
         survey?.repeatIfNeeded(watch.loaded.configuration)
         reloader.followVolumes()
         users?.follow { server.waitUntilCaughtUp(seconds: 1) }
+    }
+
+    /// Without a signal the file may be half written, so it must not change what the member stores or deletes.
+    private func takeFile(from watch: ConfigurationWatch, isSignalled: Bool) {
+        fileLoadCount = watch.loadCount
+        let wanted = watch.loaded.configuration.cluster.wantedMembers
+        if wanted != nil,
+            watch.loaded.configuration.cluster.size != memberSettings.current.own.configuration.cluster.size
+        {
+            node.setWantedMembers(wanted)
+        }
+        memberSettings.update { state in
+            state.latest = watch.latest
+            state.fileProblem = watch.fileProblem ?? watch.membersProblem
+            if isSignalled, watch.fileProblem == nil {
+                state.own.reload(from: watch.latest) { $0.key != "cluster.size" }
+            }
+            if wanted != nil { state.own.reload(from: watch.loaded) { $0.scope == .member } }
+        }
+        if isSignalled { peers.announceSettings() }
     }
 
     /// Keeps this member running while the quorum needs it, for `cluster.stop-wait` at most. A signal to stop ends the wait.
@@ -274,14 +314,15 @@ final class RunningNode {
         for line in [EtcdLogLine.published, .capabilitiesEnabled] { eventLogger.report(.etcdLine(line)) }
     }
 
-    /// Loads the leader priority and the plugins from the file again. If anything is wrong, the old ones stay.
+    /// Loads the settings and the plugins from the file again. If anything is wrong, the old ones stay.
     func reload(_ watch: inout ConfigurationWatch) {
-        let hasNewPriority = watch.reloadLeaderPriority()
-        if hasNewPriority { node.setLeaderPriority(watch.leaderPriority) }
+        watch.reload(isMember: true)
+        takeFile(from: watch, isSignalled: true)
+        let hasReported = settingsReporter.report(memberSettings.current, repeats: true)
         if reloader.hasBindings {
             _ = reloader.reload("SIGHUP")
-        } else if !hasNewPriority {
-            logger.warning("nothing to reload: no plugin is bound")
+        } else if !hasReported {
+            logger.warning("nothing to reload: no plugin is bound, and no setting has changed")
         }
     }
 
@@ -304,7 +345,7 @@ final class RunningNode {
     func stop() throws -> LineageSummary? {
         if eviction == nil { peers.announceShutdown() }
         try server.drain()
-        backups?.stop()
+        backups.stop()
         tls?.stop()
         let lineage = node.stop()
         survey = nil

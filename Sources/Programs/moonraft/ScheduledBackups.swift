@@ -9,17 +9,54 @@ import MoonraftNode
 import MoonraftSettings
 import MoonraftTOML
 import MoonraftThreads
+import Synchronization
 
-/// The backups of this member. Nil without `backup.folder`.
-struct ScheduledBackups: Sendable {
+/// The backups of this member. Only the main thread starts and stops them.
+final class ScheduledBackups: Sendable {
+    private struct Running {
+        let settings: NodeConfiguration.Backup
+        /// Nil without `backup.folder`, or if the settings cannot be used.
+        var archiver: Archiver?
+    }
+
     /// The newest restorable point may be this much older than two intervals before it counts as late.
     private static let graceSeconds: Int64 = 60
 
-    private let archiver: Archiver
+    private let settings: MemberSettings
+    private let node: Node
+    private let peers: PeerWiring
+    private let running = Mutex<Running?>(nil)
 
-    init?(_ settings: NodeConfiguration, _ node: Node, _ peers: PeerWiring) throws {
-        guard let (options, store) = try Self.check(settings) else { return nil }
-        archiver = Archiver(options, store: store, node: node, shared: peers.backups) { peers.backupView }
+    private var archiver: Archiver? { running.withLock { $0?.archiver } }
+
+    /// - Throws: for wrong settings of the member itself. Those of the cluster must not keep it from starting.
+    init(_ settings: MemberSettings, _ node: Node, _ peers: PeerWiring) throws {
+        try Self.check(settings.current.own.configuration)
+        self.settings = settings
+        self.node = node
+        self.peers = peers
+    }
+
+    /// Starts the backups, and starts them again if their settings have changed.
+    func follow() {
+        if running.withLock({ $0?.settings }) == settings.backup { return }
+        stop()
+        peers.backups.withdraw()
+        let configuration = settings.current.inUse.configuration
+        var next = Running(settings: configuration.backup)
+        var problem: String?
+        do {
+            next.archiver = try Self.check(configuration).map { [settings, peers] options, store in
+                Archiver(
+                    options, store: store, node: node, shared: peers.backups, view: { peers.backupView },
+                    isOutdated: { settings.backup != configuration.backup })
+            }
+        } catch {
+            problem = "This member makes no backups: \(error)."
+        }
+        settings.update { $0.backupProblem = problem }
+        running.withLock { [next] in $0 = next }
+        next.archiver?.start()
     }
 
     /// Checks the settings, without using the store.
@@ -35,29 +72,28 @@ struct ScheduledBackups: Sendable {
     }
 
     /// The age of the newest restorable point beyond which something is wrong, in seconds.
-    private var maxAge: Int64 {
-        let options = archiver.options
+    private func maxAge(_ options: BackupOptions) -> Int64 {
         let interval = options.changeInterval == .zero ? options.intervalSeconds : options.changeInterval.wholeSeconds
         return 2 * interval + Self.graceSeconds
     }
 
-    var consoleState: Moonraftpb_ConsoleBackups {
+    var consoleState: Moonraftpb_ConsoleBackups? {
+        guard let archiver else { return nil }
         let statistics = archiver.statistics
         return .with {
             $0.failing = statistics.isFailing
             guard statistics.restorableTime > 0 else { return }
             $0.ageSeconds = max(0, secondsSince1970() - statistics.restorableTime)
-            $0.late = $0.ageSeconds > maxAge
+            $0.late = $0.ageSeconds > maxAge(archiver.options)
             $0.windowStartAgeSeconds = max(0, secondsSince1970() - statistics.windowStartTime)
             if statistics.provenTime > 0 { $0.proofAgeSeconds = max(0, secondsSince1970() - statistics.provenTime) }
         }
     }
 
-    func start() { archiver.start() }
-
-    func stop() { archiver.stop() }
+    func stop() { archiver?.stop() }
 
     func writeMetrics(to out: inout Exposition) {
+        guard let archiver else { return }
         let now = archiver.statistics
         out.single(
             "moonraft_backup_interval_seconds", .gauge, "Time between two base backups (backup.interval).",
@@ -80,7 +116,8 @@ struct ScheduledBackups: Sendable {
             now.isReadDenied ? 1 : 0)
         out.single(
             "moonraft_backup_max_age_seconds", .gauge,
-            "The age of the newest restorable point beyond which the archive is late.", Double(maxAge))
+            "The age of the newest restorable point beyond which the archive is late.", Double(maxAge(archiver.options))
+        )
         out.single(
             "moonraft_backup_failing", .gauge, "1 if this member's last attempt to write the archive has failed.",
             now.isFailing ? 1 : 0)

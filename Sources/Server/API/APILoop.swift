@@ -19,6 +19,7 @@ final class APILoop {
     private let signOn = SignOnService()
     private let election: ElectionService
     private let plugins: PluginService
+    private let settings: SettingsService
     private let inspection: InspectionService
     private let holdings: HoldingsService
     private let diagnosis: DiagnosisService
@@ -48,6 +49,7 @@ final class APILoop {
         auth = AuthService(path, passwords)
         election = ElectionService(queues)
         plugins = PluginService(context, admin)
+        settings = SettingsService(context: context, reporter: reporter)
         inspection = InspectionService(context, rangeThread, reporter)
         holdings = HoldingsService(context: context, reporter: reporter)
         diagnosis = DiagnosisService(path, reporter, passwords, sessions)
@@ -148,6 +150,10 @@ final class APILoop {
         case .pluginStatus: path.administrative(plugins.status)
         case .pluginReload: path.administrative(auditsItself: plugins.canReload, plugins.reload)
         case .pluginRunJob: path.administrative(JobCall.serve)
+        case .settingsShow: path.administrative(settings.show)
+        case .settingsHistory: path.administrative(settings.history)
+        case .settingsDiff: path.administrative(settings.diff)
+        case .settingsApply: path.administrative(settings.apply)
         case .scan: path.administrative(ScanCall.serve)
         case .call: path.unary(ProcedureService.call)
         case .importData: path.unary(Migration.step)

@@ -75,7 +75,7 @@ package final class APIServer: Sendable {
         self.console = console
         monitor = Monitor(node: node, options: options, collector: collector)
         let holdings = HoldingsReporter(node: node, collector: collector)
-        let reporter = MemberReporter(member: node.options.name, policy, monitor, holdings)
+        let reporter = MemberReporter(member: node.options.name, policy, monitor, holdings, options.settings)
         let sessions = EmergencySessions()
         peerQueryHandler = { reporter.respond(to: $0, on: $1) }
         let rejections = ConnectionRefusals(logger)
@@ -117,6 +117,16 @@ package final class APIServer: Sendable {
 
     /// Begins to record the member's statistics and load. Call it once the node has started.
     package func startMonitor() { monitor.start() }
+
+    /// Changes the weights on all event loops, without waiting for them.
+    package func setWeights(_ clients: ClientWeights, prefixes: [String: Double]) {
+        for served in services {
+            served.eventLoop.execute {
+                served.value.context.loop.setWeights(clients)
+                served.value.path.classifier = RequestClassifier(prefixWeights: prefixes)
+            }
+        }
+    }
 
     /// Receivers of the replica's responses, one for each event loop.
     package var sinks: [any ResponseSink] { rpc.loops.map { LoopResponses($0) } }

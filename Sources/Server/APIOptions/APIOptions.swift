@@ -12,15 +12,27 @@ package struct APIOptions: Sendable {
     /// Longest request in bytes (`limits.max-request-bytes`).
     package var maxRequestBytes = MessageLimits.requestBytes
     /// Operations of one transaction (`limits.max-txn-ops`).
-    package var maxTxnOps = 128
+    package var maxTxnOps: Int {
+        get { live.maxTxnOps.load(ordering: .relaxed) }
+        nonmutating set { live.maxTxnOps.store(newValue, ordering: .relaxed) }
+    }
     /// The work of a transaction that writes (`limits.max-txn-steps`).
-    package var maxTxnSteps = 750_000
+    package var maxTxnSteps: Int {
+        get { live.maxTxnSteps.load(ordering: .relaxed) }
+        nonmutating set { live.maxTxnSteps.store(newValue, ordering: .relaxed) }
+    }
     /// `fairness.prefix-weights`
     package var prefixWeights: [String: Double] = [:]
     /// The shortest TTL of a lease. A request for less gets this TTL (etcd: 1.5 election timeouts, rounded up).
     package var minimumLeaseTTLSeconds: Int64 = 2
     /// Nil: no quota (`storage.quota`).
-    package var quotaBytes: Int64?
+    package var quotaBytes: Int64? {
+        get {
+            let bytes = live.quotaBytes.load(ordering: .relaxed)
+            return bytes < 0 ? nil : bytes
+        }
+        nonmutating set { live.quotaBytes.store(newValue ?? -1, ordering: .relaxed) }
+    }
     /// How long a write waits for a compaction if it does not fit into the quota. It is below the
     /// 5 s that etcdctl waits for a response.
     package var maxSpaceWait = Duration.seconds(3)
@@ -34,7 +46,7 @@ package struct APIOptions: Sendable {
     /// 15 ms allows.
     package var maxWatchBatchEvents = 16_384
     /// The state of this member's backups, for the console; nil if it makes none.
-    package var backupState: (@Sendable () -> Moonraftpb_ConsoleBackups)?
+    package var backupState: (@Sendable () -> Moonraftpb_ConsoleBackups?)?
     /// Longest response in bytes; a longer one is rejected (`limits.max-response-bytes`).
     package var maxResponseBytes = Int(Int32.max)
     /// Longest response that cannot be sent in parts. This limit and the next two follow from `limits.memory`.
@@ -77,9 +89,16 @@ package struct APIOptions: Sendable {
     /// Rules for requests over HTTP (`clients.json-gateway`, `clients.cors`, `clients.hosts`).
     package var http = HTTPAccess()
 
-    package var diagnosis = DiagnosisOptions()
+    package var diagnosis: DiagnosisOptions {
+        get { live.diagnosis.withLock { $0 } }
+        nonmutating set { live.diagnosis.withLock { $0 = newValue } }
+    }
+    /// Nil in a server that was not made from settings.
+    package var settings: (any SettingsAdministration)?
     /// Nil if tracing is off.
     package var traces: TraceExporter?
+
+    private let live = LiveOptions()
 
     package init() {}
 }

@@ -208,7 +208,7 @@ def test_a_reloaded_priority_moves_the_leader(tmp_path):
         told(preferred, "ready")
         preferred.config.write_text("[cluster]\nleader-priority = 7\n")
         preferred.process.send_signal(signal.SIGHUP)
-        told(preferred, "the leader priority has changed")
+        told(preferred, "a setting has changed")
         eventually(lambda: cluster.wait_leader() is preferred, 90, 0.5)
         assert "cluster.leader-priority" in told(leader, "leader lost")["reason"]
 

@@ -41,7 +41,7 @@ extension Method {
         switch self {
         case .status, .alarm, .memberList, .defragment, .snapshot, .hash, .hashKV, .consoleFigures, .consoleActivity,
             .consoleViewer, .pluginStatus, .pluginReload, .usage, .auditSearch, .memberPlugins, .diagnose,
-            .listHoldings, .endHolding, .sinkStatus, .sinkTest, .sinkDeadLetters, .sinkReplay, .whoAmI:
+            .listHoldings, .endHolding, .sinkStatus, .sinkTest, .sinkDeadLetters, .sinkReplay, .settingsShow, .whoAmI:
             true
         default: isSerializableRead(message)
         }

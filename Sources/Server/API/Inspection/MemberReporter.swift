@@ -1,4 +1,5 @@
 import FoundationEssentials
+import MoonraftAPIOptions
 import MoonraftAdminWire
 import MoonraftAuditSearch
 import MoonraftAuditView
@@ -25,14 +26,19 @@ final class MemberReporter: Sendable {
     private let member: String
     private let policy: PolicyEngine?
     private let monitor: Monitor
+    private let settings: (any SettingsAdministration)?
     private let holdings: HoldingsReporter
     private let searches = Atomic(0)
 
-    init(member: String, _ policy: PolicyEngine?, _ monitor: Monitor, _ holdings: HoldingsReporter) {
+    init(
+        member: String, _ policy: PolicyEngine?, _ monitor: Monitor, _ holdings: HoldingsReporter,
+        _ settings: (any SettingsAdministration)?
+    ) {
         self.holdings = holdings
         self.member = member
         self.policy = policy
         self.monitor = monitor
+        self.settings = settings
     }
 
     /// - Parameter query: a `MemberQuery`.
@@ -54,12 +60,15 @@ final class MemberReporter: Sendable {
                     holdings.end(request.id)
                 }
             case .shutdown(let id): loop.makeSucceededFuture(noteShutdown(of: MemberID(id)))
+            case .settingsShow: askSettings(on: loop) { $0.show() }
+            case .settingsDiff(let request): askSettings(on: loop) { $0.review(request, triesArchive: false) }
+            case .settingsCheck(let request): askSettings(on: loop) { $0.review(request, triesArchive: true) }
             case .sinkStatus(let request): steer(request, on: loop) { $0.status() }
             case .sinkTest(let request): steer(request, on: loop) { $0.test() }
             case .sinkDeadLetters(let request): steer(request, on: loop) { $0.deadLetters() }
             case .sinkReplay(let request):
                 steer(request, on: loop, ifLate: "it is still queueing the records, and continues") { $0.replay() }
-            case nil, .settingsShow, .settingsDiff, .settingsCheck:
+            case nil:
                 loop.makeSucceededFuture(.with { $0.problem = "does not know this query" })
             }
         return report.map(\.encoded)
@@ -76,6 +85,15 @@ final class MemberReporter: Sendable {
         guard let directory = policy?.sinkDirectory else { return loop.makeSucceededFuture(.init()) }
         return runOnThread(for: loop, ifLate: "its audit files cannot be read in time") {
             Self.search(request, in: directory)
+        }
+    }
+
+    private func askSettings(
+        on loop: any EventLoop, _ work: @escaping @Sendable (any SettingsAdministration) -> Moonraftpb_MemberSettings
+    ) -> EventLoopFuture<Moonraftpb_MemberReport> {
+        guard let settings else { return loop.makeSucceededFuture(.with { $0.problem = "it has no settings" }) }
+        return runOnThread(for: loop, ifLate: "its files or the archive of backups cannot be read in time") {
+            .with { $0.settings = work(settings) }
         }
     }
 

@@ -43,7 +43,7 @@ final class StorageQuota {
     private let volume: DataVolume
     private let loop: ServerLoop
     private let progress: LogProgress
-    private let databaseQuotaBytes: Int64?
+    private let options: APIOptions
     private let maxCompactionWait: TimeAmount
     /// All event loops have the same.
     private let indexShares: NIOLockedValueBox<IndexShares>
@@ -65,7 +65,7 @@ final class StorageQuota {
         self.progress = progress
         self.indexShares = indexShares
         indexSoftQuotaBytes = node.store.configuration.indexSoftQuotaBytes
-        databaseQuotaBytes = options.quotaBytes
+        self.options = options
         maxCompactionWait = TimeAmount(options.maxSpaceWait)
     }
 
@@ -83,7 +83,7 @@ final class StorageQuota {
         if isDiskFull { return .diskFull }
         let usedBytes = status.backendBytesInUse.load(ordering: .relaxed)
         let pendingBytes = status.pendingBytes.load(ordering: .relaxed)
-        let freeBytes = (databaseQuotaBytes ?? .max) &- Int64(clamping: usedBytes) &- Int64(clamping: pendingBytes)
+        let freeBytes = (options.quotaBytes ?? .max) &- Int64(clamping: usedBytes) &- Int64(clamping: pendingBytes)
         if cost.quotaBytes > freeBytes { return .full }
         if let growth = cost.indexGrowth {
             if store.isIndexFull { return .full }

@@ -28,6 +28,7 @@ enum Method: Int, CaseIterable {
     case consoleFigures, consoleActivity, consoleViewer
     case loginProviders, loginExchange, whoAmI
     case call
+    case settingsShow, settingsHistory, settingsDiff, settingsApply
     case dryRun, history, usage, auditSearch, memberPlugins, scan, diagnose, emergencyDiagnose
     case listHoldings, endHolding
     case sinkStatus, sinkTest, sinkDeadLetters, sinkReplay
@@ -53,6 +54,7 @@ enum Method: Int, CaseIterable {
         case .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece, .pluginStatus,
             .pluginReload, .pluginRunJob:
             "moonraftpb.Plugins"
+        case .settingsShow, .settingsHistory, .settingsDiff, .settingsApply: "moonraftpb.Settings"
         case .importData: "moonraftpb.Migration"
         case .consoleFigures, .consoleActivity, .consoleViewer: "moonraftpb.Console"
         case .loginProviders, .loginExchange, .whoAmI: "moonraftpb.SignOn"
@@ -134,6 +136,10 @@ enum Method: Int, CaseIterable {
         case .loginProviders: "Providers"
         case .loginExchange: "Exchange"
         case .whoAmI: "WhoAmI"
+        case .settingsShow: "Show"
+        case .settingsHistory: "History"
+        case .settingsDiff: "Diff"
+        case .settingsApply: "Apply"
         case .call: "Call"
         case .dryRun: "DryRun"
         case .history: "History"
@@ -166,15 +172,16 @@ enum Method: Int, CaseIterable {
 
     /// Whether a call asks all members. Such calls are not reported as slow either.
     var asksAllMembers: Bool {
-        concernsSinks
+        concernsSinks || concernsSettings
             || [.auditSearch, .history, .diagnose, .emergencyDiagnose, .listHoldings, .endHolding].contains(self)
     }
 
     private var concernsSinks: Bool { service == Method.sinkStatus.service }
+    private var concernsSettings: Bool { service == Method.settingsShow.service }
 
     /// Whether only administrators may call the method.
     var isAdministrative: Bool {
-        service == Method.pluginList.service || concernsSinks
+        service == Method.pluginList.service || concernsSinks || concernsSettings
             || [.auditSearch, .memberPlugins, .scan, .diagnose, .listHoldings, .endHolding].contains(self)
     }
 

@@ -49,7 +49,6 @@ final class MetricsCollector: Sendable {
     private let options: APIOptions
     private let policy: PolicyEngine?
     private let sharedCounters: SharedCounters
-    private let settingsHash: UInt32
 
     init(
         node: Node, options: APIOptions, policy: PolicyEngine?,
@@ -60,7 +59,6 @@ final class MetricsCollector: Sendable {
         self.node = node
         self.options = options
         self.policy = policy
-        settingsHash = options.diagnosis.settingsHash
     }
 
     /// The page `/metrics`.
@@ -113,7 +111,7 @@ final class MetricsCollector: Sendable {
             (Instant.now - results.sampledAt).inSeconds)
         out.single(
             "moonraft_settings_hash", .gauge, "A hash of the settings that should be the same on all members.",
-            Double(settingsHash))
+            Double(options.diagnosis.settingsHash))
         let room = node.volume.roomBytes.load(ordering: .relaxed)
         out.single(
             "moonraft_disk_room_bytes", .gauge,

@@ -148,6 +148,8 @@ final class Monitor: Sendable {
         report.member.fingerprints = options.diagnosis.fingerprints()
         report.member.settings = options.diagnosis.clusterWideSettings
         if request.bundle {
+            report.member.ownSettingKeys = Set(options.diagnosis.settings.keys).subtracting(report.member.settings.keys)
+                .sorted()
             report.member.settings.merge(options.diagnosis.settings) { compared, _ in compared }
             var out = Exposition()
             collector.writeOwn(loops, to: &out)

@@ -48,6 +48,7 @@ extension Method {
         case .roleRevokePermission: .roleRevokePermission
         case .call: .call
         case .healthCheck, .healthWatch, .downgrade, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign,
+            .settingsShow, .settingsHistory, .settingsDiff, .settingsApply,
             .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece, .pluginStatus, .pluginReload,
             .importData, .dryRun, .history, .usage, .auditSearch, .memberPlugins, .pluginRunJob, .scan, .diagnose,
             .emergencyDiagnose, .listHoldings, .endHolding, .sinkStatus, .sinkTest, .sinkDeadLetters, .sinkReplay,
@@ -67,6 +68,8 @@ extension Method {
         case .emergencyDiagnose: .authenticate
         case .dryRun: .dryRun
         case .auditSearch: .auditSearch
+        case .settingsShow, .settingsHistory, .settingsDiff: .configShow
+        case .settingsApply: .configApply
         case .pluginPutPiece: .pluginUpload
         case .pluginPutSet: .pluginPush
         case .pluginActivate: .pluginActivate

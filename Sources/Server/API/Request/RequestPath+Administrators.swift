@@ -27,6 +27,16 @@ extension Request {
         user?.permissions.isRoot ?? (path.administratorRejection(call, isOnlyAsking: true) == nil)
     }
 
+    /// The authenticated user, cut to the length that the cluster stores. The client's own claim is ignored.
+    var author: String {
+        var bytes = 0
+        let scalars = (user?.name.text ?? administrator.user).unicodeScalars.prefix { scalar in
+            bytes += UTF8.width(scalar)
+            return bytes <= PluginState.maxAuthorBytes
+        }
+        return String(scalars)
+    }
+
     /// The administrator who makes this request, for audit records.
     var administrator: PluginIdentity {
         path.gate?.auditedIdentity(call, .pluginReload, user, asksPlugins: true) ?? PluginIdentity(peer: "\(call.peer)")

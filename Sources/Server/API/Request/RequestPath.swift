@@ -16,7 +16,7 @@ final class RequestPath {
     /// Nil without plugins.
     let accessReview: AccessReview?
     let leaderWatch: LeaderWatch
-    private let classifier: RequestClassifier
+    var classifier: RequestClassifier
     /// Nil if tracing is off.
     private var sampler: Sampler?
     private(set) var clientVersions = ClientVersions()

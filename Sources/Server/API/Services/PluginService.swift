@@ -75,21 +75,10 @@ final class PluginService {
             bindings: new.set.bindings,
             packages: new.set.packages.map(PluginPackageRecord.init(proto:)),
             created: timeSince1970().wholeSeconds,
-            author: Self.author(request), message: new.set.message)
+            author: request.author, message: new.set.message)
         request.propose(
             Command.pluginSet(set, base: new.anyBase ? nil : new.base, caller: request.caller),
             requester: request.requester)
-    }
-
-    /// The authenticated user, cut to the length that a set can hold. The client's own claim is ignored.
-    private static func author(_ request: Request) -> String {
-        var bytes = 0
-        let scalars = (request.user?.name.text ?? request.administrator.user).unicodeScalars.prefix {
-            scalar in
-            bytes += UTF8.width(scalar)
-            return bytes <= PluginState.maxAuthorBytes
-        }
-        return String(scalars)
     }
 
     func activate(_ request: Request, _ message: UnsafeRawBufferPointer) throws {

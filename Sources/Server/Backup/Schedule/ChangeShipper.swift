@@ -149,6 +149,8 @@ final class ChangeShipper {
         if end == nil { end = try findEnd() }
         guard let archived = end?.index, applied > archived else { return nil }
         let log = try calls.appliedLog(from: archived + 1)
+        // One of these entries may have changed the recipients.
+        if context.isOutdated() { return nil }
         if log.previousIndex > archived, let deadline = try passEntries(missingFrom: log) { return deadline }
         if let end { try upload(log, after: end) }
         return nil

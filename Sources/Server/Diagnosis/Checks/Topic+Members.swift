@@ -387,9 +387,11 @@ extension Topic {
                     ]),
                 Check(
                     name: "settings-differ", severity: .warning,
-                    advice: "Give all members the same value, and restart them one at a time.",
+                    advice: "Give all members the same value, with `moonctl config apply` or in their files.",
+                    command: "moonctl config show",
                     detector: .cluster { members in
-                        clusterWideSettingKeys.flatMap { key in
+                        Set(members.flatMap(\.settings.keys)).subtracting(members.flatMap(\.ownSettingKeys)).flatMap {
+                            key in
                             members.differences(in: "The setting \(key)") { $0.settings[key] }
                         }
                     },
@@ -398,6 +400,17 @@ extension Topic {
                             "MoonraftSettingsDiffer", .warning, for: "1h",
                             "max by (job) (moonraft_settings_hash) != min by (job) (moonraft_settings_hash)",
                             summary: "The members differ in a setting that should be the same on all.")
+                    ]),
+                Check(
+                    name: "settings-not-in-use", severity: .warning,
+                    advice: "Finish the change, one member at a time, or take it back.",
+                    command: "moonctl config show",
+                    detector: .member { member in member.facts.unusedSettings.map { Symptom($0) } },
+                    alerts: [
+                        Alert(
+                            "MoonraftSettingsNotInUse", .warning, for: "1h",
+                            #"moonraft_check_failing{check="settings-not-in-use"} == 1"#,
+                            summary: "{{ $labels.instance }} does not use a setting that it was given.")
                     ]),
             ]),
         Topic(

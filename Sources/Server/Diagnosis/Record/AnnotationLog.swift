@@ -72,6 +72,10 @@ package final class AnnotationLog: Sendable {
 
     package func notePluginReload(at time: Int64) { add(.activation, "The member reloaded its plugins.", at: time) }
 
+    package func noteChange(ofSettings keys: [String], at time: Int64) {
+        add(.settings, "The settings changed: \(keys.listed).", at: time)
+    }
+
     /// Oldest first.
     package var all: [Moonraftpb_Mark] {
         let kinds = annotations.withLock { $0 }

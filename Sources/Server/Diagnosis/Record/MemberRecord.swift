@@ -14,6 +14,8 @@ package struct MemberSample {
         /// The URLs that other machines can use without any authentication.
         package var openClientURLs: [String] = []
         package var openPeerURLs: [String] = []
+        /// A sentence for each value that the member was given, but does not use yet or cannot use.
+        package var unusedSettings: [String] = []
 
         package init() {}
     }

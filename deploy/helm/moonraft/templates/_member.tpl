@@ -47,6 +47,8 @@ spec:
       env:
         # With this, `kubectl exec POD -- moonctl` needs no credentials.
         - {name: MOONCTL_ENDPOINTS, value: "unix:/run/moonraft/admin.sock"}
+        # The ConfigMap is the one source of the settings.
+        - {name: MOONRAFT_CLUSTER_ALLOW_APPLY, value: "false"}
         {{- if $bucketSecret }}
         - {name: AWS_SHARED_CREDENTIALS_FILE, value: /etc/moonraft-s3/credentials}
         {{- end }}

@@ -6,11 +6,24 @@ import MoonraftText
 
 extension LoadedConfiguration {
     mutating func checkTLS() throws(ConfigurationError) {
+        var rules = TLSRules(loaded: self)
+        try rules.check()
+        warnings += rules.warnings
+        configuration.tls.cipherSuites.removeAll(where: TLSRules.brokenSuites.contains)
+    }
+}
+
+private struct TLSRules {
+    let loaded: LoadedConfiguration
+    var warnings: [String] = []
+
+    private var configuration: NodeConfiguration { loaded.configuration }
+
+    mutating func check() throws(ConfigurationError) {
         try checkVersions()
         for name in configuration.tls.cipherSuites where Self.brokenSuites.contains(name) {
-            warn("tls.cipher-suites", "\(name) is insecure, and is left out")
+            warnings.append(loaded.failure("tls.cipher-suites", "\(name) is insecure, and is left out").description)
         }
-        configuration.tls.cipherSuites.removeAll(where: Self.brokenSuites.contains)
         let clients = configuration.clients
         try checkFiles("client-tls", configuration.clientTLS, clients.listeners)
         try checkMetrics()
@@ -19,13 +32,13 @@ extension LoadedConfiguration {
             ("peers.listen", configuration.peers.listen), ("peers.advertise", configuration.peers.advertise),
         ] {
             if let url = urls.first(where: \.isUnixSocket) {
-                throw failure(key, "members connect by TCP only, use http:// or https:// (\(url))")
+                throw loaded.failure(key, "members connect by TCP only, use http:// or https:// (\(url))")
             }
         }
     }
 
     /// Go has these suites, and OpenSSL does not.
-    private static let brokenSuites: Set<String> = [
+    static let brokenSuites: Set<String> = [
         "TLS_RSA_WITH_RC4_128_SHA", "TLS_ECDHE_RSA_WITH_RC4_128_SHA", "TLS_ECDHE_ECDSA_WITH_RC4_128_SHA",
         "TLS_RSA_WITH_3DES_EDE_CBC_SHA", "TLS_ECDHE_RSA_WITH_3DES_EDE_CBC_SHA",
     ]
@@ -33,10 +46,10 @@ extension LoadedConfiguration {
     private func checkVersions() throws(ConfigurationError) {
         let tls = configuration.tls
         if tls.minimumVersion == .tls13, tls.maxVersion == .tls12 {
-            throw failure("tls.max-version", "min version (TLS1.3) is greater than max version (TLS1.2)")
+            throw loaded.failure("tls.max-version", "min version (TLS1.3) is greater than max version (TLS1.2)")
         }
         if tls.minimumVersion == .tls13, !tls.cipherSuites.isEmpty {
-            throw failure("tls.cipher-suites", "cipher suites cannot be configured when only TLS1.3 is enabled")
+            throw loaded.failure("tls.cipher-suites", "cipher suites cannot be configured when only TLS1.3 is enabled")
         }
     }
 
@@ -45,7 +58,7 @@ extension LoadedConfiguration {
         _ section: String, _ files: NodeConfiguration.TLSFiles, _ urls: [EndpointURL]
     ) throws(ConfigurationError) {
         if !files.allowedNames.isEmpty, !files.allowedHosts.isEmpty {
-            throw failure(
+            throw loaded.failure(
                 "\(section).allowed-hostnames", "allowed common names and allowed host names are mutually exclusive")
         }
         try checkPair(section, "client-cert-file", files.clientCertificate, "client-key-file", files.clientKey)
@@ -61,7 +74,7 @@ extension LoadedConfiguration {
         guard let secure = urls.first(where: \.isSecure) else { return }
         try checkPair(section, "cert-file", files.certificate, "key-file", files.key)
         guard files.isGiven || files.isAutomatic else {
-            throw failure(
+            throw loaded.failure(
                 section == "peer-tls" ? "peers.listen" : "clients.listen",
                 """
                 TLS key/cert (\(flag(section, "cert-file")), \(flag(section, "key-file"))) must be provided for \
@@ -84,7 +97,8 @@ extension LoadedConfiguration {
     ) throws(ConfigurationError) {
         guard first.isEmpty != second.isEmpty else { return }
         let (given, missing) = first.isEmpty ? (secondName, firstName) : (firstName, secondName)
-        throw failure("\(section).\(given)", "needs \(flag(section, missing)) as well: a certificate and its key")
+        throw loaded.failure(
+            "\(section).\(given)", "needs \(flag(section, missing)) as well: a certificate and its key")
     }
 
     private func checkMetrics() throws(ConfigurationError) {
@@ -92,7 +106,7 @@ extension LoadedConfiguration {
         guard let url = configuration.metrics.listen.first(where: \.isSecure), !files.isGiven, !files.isAutomatic else {
             return
         }
-        throw failure(
+        throw loaded.failure(
             "metrics.listen",
             "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url \(url)")
     }

@@ -1,0 +1,66 @@
+// Changes to the configuration of a running member.
+
+import MoonraftBackup
+import MoonraftTOML
+
+extension LoadedConfiguration {
+    /// The lines with which this member tells the others the values that the ``Safeguard``s compare.
+    package var announcement: [String] {
+        let texts = configuration.texts
+        return Safeguard.announcedKeys.map { "\($0)=\(texts[$0] ?? "")" }
+    }
+
+    /// Takes from a newer configuration what needs no restart.
+    ///
+    /// - Parameter isIncluded: narrows that down.
+    package mutating func reload(from new: LoadedConfiguration, where isIncluded: (Setting) -> Bool = { _ in true }) {
+        for setting in Setting.all where setting.effect == .live && isIncluded(setting) {
+            set(setting, setting.read(new.configuration), new.origin(of: setting.key))
+            if setting.kind == .retention {
+                configuration.compaction.automatic = new.configuration.compaction.automatic
+            }
+        }
+    }
+
+    /// This configuration with other values for replicated settings. Placeholders and a relative path mean what they would
+    /// in this member's file.
+    ///
+    /// - Parameter values: in TOML syntax, by key.
+    func overridden(by values: [String: String], from origin: Origin) throws -> LoadedConfiguration {
+        if values.isEmpty { return self }
+        var result = self
+        for (key, text) in values.sorted(by: { $0.key < $1.key }) {
+            guard let setting = Self.settingsByKey[key], setting.isReplicated else {
+                throw ConfigurationError(message: "\(key) is not a replicated setting in this release")
+            }
+            result.set(setting, try setting.value(toml: text, of: configuration.member.name), origin)
+        }
+        let folder = result.configuration.backup.directory
+        if folder != configuration.backup.directory, !folder.isEmpty, !folder.hasPrefix("/"), !Self.resemblesURL(folder)
+        {
+            result.configuration.backup.directory = pathPrefix + folder
+        }
+        try result.resolveCompaction()
+        try result.checkWeights()
+        _ = try BackupOptions(result.configuration)
+        return result
+    }
+}
+
+extension Setting {
+    /// Reads a value in TOML syntax that has come over the network.
+    ///
+    /// - Parameter member: the name for its placeholders; nil keeps them.
+    func value(toml text: String, of member: String? = nil) throws(ConfigurationError) -> Value {
+        guard var toml = try? TOMLDocument.parse(text: "value = \(text)", file: key)["value"] else {
+            throw ConfigurationError(message: "\(key): the value is not TOML")
+        }
+        do {
+            if let member { toml = try Placeholders(name: member).fill(toml) }
+            return try value(toml)
+        } catch {
+            // The location is not one in the operator's file.
+            throw ConfigurationError(message: error.message)
+        }
+    }
+}

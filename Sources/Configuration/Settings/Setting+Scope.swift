@@ -1,0 +1,32 @@
+extension Setting {
+    /// Whether `moonctl config apply` can change it. A setting that needs a restart is never replicated, so no applied value
+    /// can keep a member from starting.
+    package var isReplicated: Bool { scope != .member && effect == .live }
+
+    /// Declares what differs from most settings, which belong to a member and need a restart.
+    func belonging(to scope: Scope, _ effect: Effect) -> Setting {
+        var setting = self
+        setting.scope = scope
+        setting.effect = effect
+        return setting
+    }
+
+    /// Scope and effect in words, for the reference page.
+    var scopeText: String {
+        let change =
+            switch effect {
+            case .live: isReplicated ? "changes with `moonctl config apply` or SIGHUP" : "changes with SIGHUP"
+            case .restart: "needs a restart"
+            case .startOnly: "concerns only the start"
+            }
+        return "Belongs to \(scope == .member ? "a member" : "the cluster"), and \(change)."
+    }
+
+    /// Former settings whose values are constants now. Files, flags and variables may still have them.
+    static let retiredKeys: Set<String> = [
+        "limits.pending-proposals", "limits.range-chunk-keys", "limits.replica-mailbox", "peers.plugin-mismatch",
+        "peers.queue-bytes", "peers.queue-messages", "watch.stream-buffer",
+    ]
+
+    static let retirementWarning = "is no longer a setting and has no effect; remove it"
+}

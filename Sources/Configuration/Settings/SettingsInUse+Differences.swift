@@ -1,0 +1,141 @@
+// Compares the settings in use with the member's file, and with a file that an operator wants to apply.
+
+import MoonraftStateMachine
+import MoonraftTOML
+
+/// Another value for a setting than the one in use.
+package struct SettingDifference: Equatable, Sendable {
+    /// Why the other value does not take effect.
+    package enum Obstacle: String, Sendable {
+        case restart = "waits for a restart"
+        case reload = "waits for SIGHUP"
+        case overridden = "is overridden"
+        case notReplicated = "is not replicated; set it in the member's own file"
+        case omitted = "is the default, but the member's own value applies unless the file sets one"
+    }
+
+    package let key: String
+    package let value: String
+    package let otherValue: String
+    package var obstacle: Obstacle?
+}
+
+/// The settings of a file that `moonctl config` has sent.
+package struct ProposedSettings: Sendable {
+    /// What the cluster stores, in TOML syntax.
+    package private(set) var replicated: [String: String] = [:]
+    fileprivate private(set) var others: [(setting: Setting, text: String)] = []
+
+    /// - Throws: for an unknown key, a wrong value, or a secret.
+    package init(_ values: [(key: String, text: String, location: String)]) throws(ConfigurationError) {
+        for (key, text, location) in values where !Setting.retiredKeys.contains(key) {
+            do { try add(key, text) } catch { throw ConfigurationError(message: "\(location): \(error.message)") }
+        }
+        let pair = NodeConfiguration.Compaction.automaticKeys
+        if pair.contains(where: replicated.keys.contains) {
+            replicated.merge(NodeConfiguration().texts.filter { pair.contains($0.key) }) { given, _ in given }
+        }
+    }
+
+    private mutating func add(_ key: String, _ text: String) throws(ConfigurationError) {
+        guard let setting = LoadedConfiguration.settingsByKey[key] else {
+            throw LoadedConfiguration.unknownKey(key, nil)
+        }
+        guard setting.isReplicated else { return others.append((setting, text)) }
+        let checked = Setting.text(try setting.value(toml: text))
+        guard checked == NodeConfiguration.withoutCredentials(checked) else {
+            throw ConfigurationError(message: "\(key): a URL with credentials cannot be replicated")
+        }
+        replicated[key] = checked
+    }
+
+    /// Throws what a member with this configuration finds wrong with the replicated values.
+    package func check(on own: LoadedConfiguration) throws {
+        guard own.configuration.cluster.allowsApply else {
+            throw ConfigurationError(
+                message: "cluster.allow-apply is false, so its settings come only from its file. With the Helm chart, "
+                    + "use `helm upgrade`")
+        }
+        _ = try own.overridden(by: replicated, from: .standard)
+    }
+}
+
+extension SettingsInUse {
+    /// In the order of the reference page.
+    package func changes(to new: NodeConfiguration) -> [SettingDifference] {
+        let before = configuration.texts
+        let after = new.texts
+        return Setting.all.compactMap { setting in
+            guard let value = before[setting.key], let other = after[setting.key], value != other else { return nil }
+            return SettingDifference(key: setting.key, value: value, otherValue: other)
+        }
+    }
+
+    /// The values of the member's file that are not in use.
+    ///
+    /// - Parameters:
+    ///   - latest: what the member would load now.
+    ///   - own: what it has loaded.
+    package func unusedValues(of latest: LoadedConfiguration, own: LoadedConfiguration) -> [SettingDifference] {
+        let ownTexts = own.configuration.texts
+        var inFile = latest
+        for setting in Setting.all {
+            if let value = latest.overriddenFileValues[setting.key] { setting.write(&inFile.configuration, value) }
+        }
+        try? inFile.resolveCompaction()
+        return changes(to: inFile.configuration).compactMap { change in
+            let effect = LoadedConfiguration.settingsByKey[change.key]?.effect
+            let isOverridden =
+                loaded.origin(of: change.key) == .applied(version) || latest.overriddenFileValues[change.key] != nil
+                || ownTexts[change.key] == change.otherValue
+            if effect == .startOnly || isOverridden && latest.origin(of: change.key) == .standard { return nil }
+            var unused = change
+            unused.obstacle = isOverridden ? .overridden : effect == .live ? .reload : .restart
+            return unused
+        }
+    }
+
+    /// What still differs from a proposed file if these settings are its result. It looks at the disk, to resolve paths.
+    package func remainingDifferences(from proposed: ProposedSettings) throws -> [SettingDifference] {
+        var wanted = loaded.withoutOrigins
+        let origin = LoadedConfiguration.Origin.file(TOMLLocation(file: loaded.file ?? "", line: 1, column: 1))
+        for (setting, text) in proposed.others where setting.effect != .startOnly {
+            let name = setting.key == "cluster.peer-pattern" ? nil : configuration.member.name
+            let value = try setting.value(toml: text, of: name)
+            // Loading derives a value for some settings that are empty.
+            if ![.string(""), .urls([])].contains(value) { wanted.set(setting, value, origin) }
+        }
+        for setting in Setting.all where setting.isReplicated && proposed.replicated[setting.key] == nil {
+            wanted.set(setting, setting.defaultValue, .standard)
+        }
+        try wanted.resolvePaths()
+        try wanted.resolveCompaction()
+        return changes(to: wanted.configuration).map { change in
+            var remaining = change
+            remaining.obstacle = wanted.origin(of: change.key) == origin ? .notReplicated : .omitted
+            return remaining
+        }
+    }
+
+    /// What a change would do that an operator must confirm.
+    ///
+    /// - Parameter named: the keys whose new values the operator has written down, unlike those of a rollback.
+    package func risks(of new: SettingsInUse, named: Set<String>, databaseBytes: Int) -> [String] {
+        let before = configuration.backup
+        let after = new.configuration.backup
+        let changed = Set(changes(to: new.configuration).map(\.key))
+        var risks: [String] = []
+        if !after.isEnabled {
+            if before.isEnabled { risks.append("it would make no more backups") }
+        } else if after.recipients.isEmpty, awaitsRecipients || !before.recipients.isEmpty {
+            risks.append("its backups would no longer be encrypted")
+        } else {
+            let unnamed = changed.subtracting(named).intersection(["backup.folder", "backup.recipients"])
+            risks += unnamed.sorted().map { "\($0) would return to an earlier value" }
+        }
+        if changed.contains("storage.quota"), new.configuration.storage.quotaBytes ?? .max <= databaseBytes {
+            risks.append("its database of \(databaseBytes) bytes would exceed storage.quota")
+        }
+        return risks
+    }
+}
