@@ -100,8 +100,7 @@ import Testing
     @Test func onlyTheValuesOfMatchingKeysAreRead() throws {
         server.on("Range", "kvs { key: 'a' } kvs { key: 'b1' } kvs { key: 'b2' } kvs { key: 'c' }", "\(header)")
         _ = try undo("--match 'b*'")
-        #expect(
-            server.calls().filter { !$0.contains("keys_only") } == [#"Range key: 'b1' range_end: 'b2\000' revision: 5"#]
-        )
+        let readsOfValues = server.calls().filter { $0.hasPrefix("Range") && !$0.contains("keys_only") }
+        #expect(readsOfValues == [#"Range key: 'b1' range_end: 'b2\000' revision: 5"#])
     }
 }

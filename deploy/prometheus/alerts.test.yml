@@ -667,6 +667,20 @@ tests:
               runbook_url: docs/operating/runbook.md#one-client-causes-the-load
               summary: "a:2379 delays or rejects the requests of a client."
 
+  - name: MoonraftLockHeld waits for 15m
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="lock-held"}', values: '0x10 1x55'}
+    alert_rule_test:
+      - {eval_time: 24m, alertname: MoonraftLockHeld, exp_alerts: []}
+      - eval_time: 30m
+        alertname: MoonraftLockHeld
+        exp_alerts:
+          - exp_labels: {check: "lock-held", instance: "a:2379", job: "moonraft", severity: "info"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#clients-wait-for-a-lock
+              summary: "Clients have waited long for a lock."
+
   - name: MoonraftWatcherStuck waits for 10m
     interval: 1m
     input_series:

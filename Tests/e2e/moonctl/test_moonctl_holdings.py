@@ -63,6 +63,13 @@ def test_a_lock_of_etcdctl_shows_its_holder_and_passes_to_its_waiter(asked, etcd
     eventually(lambda: audited(asked, "lease_revoke"))
 
 
+@pytest.mark.long
+def test_doctor_names_a_lock_for_which_a_client_has_waited_long(asked, etcdctl_of_ann):
+    etcdctl_of_ann("lock", "/shop/stuck").lines(1, timeout=20)
+    etcdctl_of_ann("lock", "/shop/stuck")
+    eventually(lambda: "The user ann holds a lock" in ctl(asked, "doctor", check=False).stdout, 50, 2)
+
+
 def test_a_term_whose_lease_has_other_keys_ends_only_with_force(asked, etcdctl_of_ann):
     etcdctl_of_ann("elect", "/shop/chief", "ann-1").lines(1, timeout=20)
     [election] = listed(asked, "elections")

@@ -91,6 +91,7 @@ final class Monitor: Sendable {
             }
             if sampledAt - checkedAt >= Self.checkInterval {
                 checkedAt = sampledAt
+                record.contendedLocks = node.contendedLocks()
                 let failing = Set(record.findings.map(\.check))
                 let uses = record.resources
                 collector.checks.withLock {

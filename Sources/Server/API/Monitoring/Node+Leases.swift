@@ -1,3 +1,4 @@
+import MoonraftAdminWire
 import MoonraftBase
 import MoonraftNode
 import MoonraftReplica
@@ -5,6 +6,24 @@ import MoonraftStateMachine
 import MoonraftThreads
 
 extension Node {
+    /// The search for contended locks repeats all day, so it must stay cheap.
+    private static let maxSearchedLeases = 10_000
+    private static let maxKeysOfSearchedLease = 100
+    private static let maxContendedLocks = 100
+    private static let searchTimeout = Duration.milliseconds(500)
+
+    /// The locks with the most waiters. It is empty unless this member leads, and it blocks.
+    func contendedLocks() -> [Moonraftpb_Holding] {
+        guard status.leader.load(ordering: .relaxed) == memberID.rawValue,
+            let leases = waitForLeases(atMost: Self.maxSearchedLeases, timeout: Self.searchTimeout)
+        else { return [] }
+        let times = status.replicated.times.withLock { $0 }
+        return LockQueue.all(in: leases.filter { $0.keyCount <= Self.maxKeysOfSearchedLease }, store)
+            .filter { !$0.holder.isElection && !$0.waiters.isEmpty }
+            .sorted(by: LockQueue.precedes).prefix(Self.maxContendedLocks)
+            .map { $0.holding(times, now: secondsSince1970()) { Moonraftpb_Holding($0) } }
+    }
+
     /// Blocks until the replica has responded, so no event loop may call it.
     ///
     /// - Returns: at most `limit` leases; nil if the replica does not respond in time.

@@ -5,6 +5,8 @@ import MoonraftText
 // The checks of clients and their requests.
 
 extension Topic {
+    private static let longLockWaitSeconds: Int64 = 20
+
     static let clients: [Topic] = [
         Topic(
             title: "One client causes the load",
@@ -82,6 +84,34 @@ extension Topic {
                             "MoonraftWatcherStuck", .warning, for: "10m",
                             #"moonraft_check_failing{check="watcher-stuck"} == 1"#,
                             summary: "A watcher on {{ $labels.instance }} does not catch up.")
+                    ])
+            ]),
+        Topic(
+            title: "Clients wait for a lock",
+            checks: [
+                Check(
+                    name: "lock-held", severity: .info,
+                    advice:
+                        "If the holder hangs, stop it, and end its lock. Standbys that wait for a lock by design need nothing.",
+                    command: "moonctl list locks",
+                    detector: .anyMember { member in
+                        member.contendedLocks.compactMap { lock in
+                            guard let first = lock.waiters.first, first.ageSeconds >= longLockWaitSeconds else {
+                                return nil
+                            }
+                            let holder = lock.user.isEmpty ? "A client" : "The user \(lock.user)"
+                            let waiters = lock.waiting == 1 ? "1 client waits" : "\(lock.waiting) clients wait"
+                            return Symptom(
+                                """
+                                \(holder) holds a lock with the lease \(String(lock.lease, radix: 16)), and \(waiters). \
+                                The next one has waited \(Quantity.period(Double(first.ageSeconds))).
+                                """, key: lock.key)
+                        }
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftLockHeld", .info, for: "15m", Alert.failing("lock-held"),
+                            summary: "Clients have waited long for a lock.")
                     ])
             ]),
         Topic(

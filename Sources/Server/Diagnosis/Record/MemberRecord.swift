@@ -41,6 +41,8 @@ package struct MemberRecord {
     private(set) var load = LoadTimeSeries()
     private(set) var outcomes = OutcomeTimeSeries()
     private(set) var uses = UseTimeSeries()
+    /// The locks with waiters, which only the leader looks for.
+    package var contendedLocks: [Moonraftpb_Holding] = []
     private(set) var flood: Flood?
     private(set) var facts = MemberSample.Facts()
     /// The furthest behind first.

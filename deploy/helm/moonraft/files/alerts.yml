@@ -160,6 +160,14 @@ groups:
           summary: "The members differ in a setting that should be the same on all."
           runbook_url: docs/operating/runbook.md#members-have-different-versions-or-settings
 
+      - alert: MoonraftSettingsNotInUse
+        expr: moonraft_check_failing{check="settings-not-in-use"} == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not use a setting that it was given."
+          runbook_url: docs/operating/runbook.md#members-have-different-versions-or-settings
+
       - alert: MoonraftLogLinesDropped
         expr: increase(moonraft_log_lines_dropped_total[10m]) > 0
         labels: {severity: warning}
@@ -482,6 +490,14 @@ groups:
         annotations:
           summary: "A watcher on {{ $labels.instance }} does not catch up."
           runbook_url: docs/operating/runbook.md#a-watcher-is-stuck
+
+      - alert: MoonraftLockHeld
+        expr: moonraft_check_failing{check="lock-held"} == 1
+        for: 15m
+        labels: {severity: info}
+        annotations:
+          summary: "Clients have waited long for a lock."
+          runbook_url: docs/operating/runbook.md#clients-wait-for-a-lock
 
       - alert: MoonraftRequestsSlow
         expr: moonraft_check_failing{check="requests-slow"} == 1
