@@ -36,7 +36,8 @@ extension LoadedConfiguration {
             result.set(setting, try setting.value(toml: text, of: configuration.member.name), origin)
         }
         let folder = result.configuration.backup.directory
-        if folder != configuration.backup.directory, !folder.isEmpty, !folder.hasPrefix("/"), !Self.resemblesURL(folder)
+        if folder != configuration.backup.directory, !folder.isEmpty, !folder.hasPrefix("/"),
+            !PathResolver.resemblesURL(folder)
         {
             result.configuration.backup.directory = pathPrefix + folder
         }

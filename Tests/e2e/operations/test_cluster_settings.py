@@ -67,7 +67,7 @@ def test_quota_limits_and_compaction_change_on_all_members_and_roll_back(tmp_pat
             client.txn(success=[put_op(b"a"), put_op(b"b")])
         eventually(lambda: metric(follower, "etcd_debugging_mvcc_compact_revision") > first)
         absent.spawn()
-        cluster.wait_leader()
+        eventually(absent.status, 30)
         eventually(lambda: quota(absent) == 64 << 20)
         assert apply(absent, text, command="diff").stdout == "No value changes.\n"
 
@@ -175,5 +175,5 @@ def test_a_member_gets_the_settings_with_a_snapshot(tmp_path):
         for _ in range(300):
             client.put(b"k", bytes(10_000))
         absent.spawn()
-        cluster.wait_leader()
+        eventually(absent.status, 30)
         eventually(lambda: quota(absent) == 64 << 20 and "snapshot received" in absent.log_text())
