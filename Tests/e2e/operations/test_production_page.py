@@ -72,6 +72,12 @@ def test_a_running_member_shows_its_renewed_certificate(machines):
         assert connection.getpeercert(binary_form=True) == ssl.PEM_cert_to_DER_cert((files / "n2/server.crt").read_text())
 
 
+def test_a_change_of_the_file_can_be_applied(machines):
+    text = (machines.root(1) / "etc/moonraft/moonraft.toml").read_text()
+    (machines.home / "production/changed.toml").write_text(text.replace('auto-retention = "1h"', 'auto-retention = "7d"'))
+    assert "compaction.auto-retention" in machines.shell("moonctl config apply production/changed.toml").stdout
+
+
 def test_a_fourth_member_joins(machines):
     with open(machines.home / "production/moonraft.toml", "a") as file:
         file.write(f'[[cluster.member]]\nname = "n4"\nclient-urls = ["https://{NETWORK}4:2379"]\npeer-urls = ["https://{NETWORK}4:2380"]\n')
