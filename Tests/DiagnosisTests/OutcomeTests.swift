@@ -55,8 +55,14 @@ import Testing
     @Test mutating func theReadsOfAClientDoNotHideThatAllWritesFail() {
         patient.serve(["shop": 200])
         patient.sample.outcomes = [Outcome(Self.rejected, client: "user:shop", method: "Put", count: 4)]
-        patient.run(seconds: 10) { $0.puts += 4 }
+        patient.run(seconds: 20) { $0.puts += 4 }
         #expect(patient.record.findings.first?.text.contains("100 % of the Put calls (from the user shop") == true)
+    }
+
+    @Test mutating func aGuestWhoIsRejectedNowAndThenIsNormal() {
+        patient.sample.outcomes = [Outcome(Self.rejected, client: "user:guest", method: "Put", count: 1)]
+        patient.run(seconds: 200) { $0.puts += 100 }
+        #expect(patient.failing.isEmpty)
     }
 
     @Test mutating func theFailuresOfARollingRestartAreNormalButLastingOnesAreNot() {

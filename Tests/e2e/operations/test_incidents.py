@@ -172,8 +172,7 @@ def test_leaks_and_a_mass_delete_are_named_with_their_users(cluster):
     add_app(cluster.start())
     member = cluster.members[2]
     with member.client("app") as app, ExitStack() as leaked:
-        for number in range(300):
-            app.put(b"/app/%d" % number)
+        app.put_all((b"/app/%d" % number, b"") for number in range(600))
         for _ in range(1100):
             app.call("Lease.LeaseGrant", TTL=600)
         says(cluster, "The number of leases has risen", "the user app")

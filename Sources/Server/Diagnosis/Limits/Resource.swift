@@ -113,7 +113,7 @@ struct Resource: Sendable {
             advice: "If a client leaks leases, let it reuse or revoke them. `moonctl end` ends one with its keys.",
             command: "moonctl list leases"),
         Resource(
-            name: "keys", title: "Keys", used: "etcd_debugging_mvcc_keys_total", change: .loss(200),
+            name: "keys", title: "Keys", used: "etcd_debugging_mvcc_keys_total", change: .loss(500),
             attribution: .did("deleted", \.deletedKeys), isReplicated: true,
             advice: "If that was a mistake, `moonctl undo` restores the keys until the history is compacted.",
             command: "moonctl usage"),

@@ -64,7 +64,8 @@ struct ResourceReading {
         guard let (level, uptime) = member.uses.start(ofChangeIn: resource, to: used) else { return nil }
         let seconds = member.uptime - uptime
         let expired = member.metrics.window(.seconds(seconds)).increase("etcd_debugging_server_lease_expired_total")
-        let expiries = used < level && expired > 0 ? " \(Quantity.whole(expired)) leases have expired." : ""
+        let expiries =
+            used < level && expired > 0 ? " Leases that have expired meanwhile: \(Quantity.whole(expired))." : ""
         var symptom = symptom(
             "The number of \(resource.name) has \(used > level ? "risen" : "fallen") from \(text(level)) to \(text(used)) in the last \(Quantity.period(seconds)).\(expiries)",
             minAmount: abs(used - level) / 10)

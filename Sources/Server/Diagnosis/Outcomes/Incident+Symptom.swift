@@ -58,10 +58,23 @@ extension Incident {
         return (Array(all.prefix(Self.maxNames)) + rest).listed
     }
 
+    /// The kinds of events that can have this effect. Others would mislead.
+    private var suspects: [AnnotationLog.Kind] {
+        switch cause {
+        case .refused: [.settings]
+        case .failed(_, .compacted, _): [.compaction, .settings]
+        case .failed(_, .policy, _): [.activation, .settings, .users]
+        // A new leader applies its own file of users.
+        case .failed(_, .permissionDenied, _), .failed(_, .authenticationFailed, _), .failed(_, .invalidToken, _):
+            [.activation, .settings, .users, .election]
+        case .failed where cause.tolerance == .never: [.activation, .settings, .alarm, .membership]
+        case .failed, .slow:
+            [.activation, .settings, .alarm, .membership, .election, .compaction, .repair, .link, .pause]
+        }
+    }
+
     private func changes(_ member: MemberRecord) -> String {
-        var kinds: [AnnotationLog.Kind] = [.activation, .settings, .users, .alarm]
-        if cause.tolerance != .never { kinds += [.election, .membership] }
-        if [.bursts, .latency].contains(cause.tolerance) { kinds += [.compaction, .repair, .link, .pause] }
+        let kinds = suspects
         let marks = member.annotations.all.filter { mark in
             Self.changeSeconds.contains(mark.time - since) && kinds.contains { $0.rawValue == mark.kind }
         }

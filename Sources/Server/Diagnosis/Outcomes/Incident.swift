@@ -7,6 +7,8 @@ struct Incident {
     }
 
     private static let minCalls = 15.0
+    /// For a client that was always rejected. A probe of a rule makes fewer calls.
+    private static let minSteadyCalls = 40.0
     /// Clients wait longer and longer between their attempts to connect.
     private static let minConnections = 5.0
     /// An election or a restart touches fewer periods.
@@ -70,7 +72,8 @@ struct Incident {
         let lasts = periods >= Self.minLastingPeriods
         switch cause.tolerance {
         case .never: return true
-        case .share: return share >= Self.majorShare || (share >= Self.notableShare && hasRisen)
+        case .share:
+            return hasRisen ? share >= Self.notableShare : share >= Self.majorShare && count >= Self.minSteadyCalls
         case .bursts: return lasts && share >= Self.notableShare
         case .latency:
             let isSlower = share >= Self.majorShare && hasRisen
