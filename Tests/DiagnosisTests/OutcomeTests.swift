@@ -84,10 +84,16 @@ import Testing
         #expect(patient.failing == ["requests-fail"])
     }
 
-    @Test(arguments: [true, false]) mutating func aLatencyOf100MillisecondsIsSlowOnlyAfterQuickCalls(wasQuick: Bool) {
+    @Test(arguments: [true, false]) mutating func aLatencyOf200MillisecondsIsSlowOnlyAfterQuickCalls(wasQuick: Bool) {
         if wasQuick { run(seconds: 20) }
-        run(seconds: 20, 100, .slow, taking: 0.1)
+        run(seconds: 20, 100, .slow, taking: 0.2)
         #expect(patient.failing == (wasQuick ? ["requests-slow"] : []))
+    }
+
+    @Test(arguments: [(60, 0.1), (10, 0.2)]) mutating func aBusyMachineIsNoFinding(seconds: Int, latency: Double) {
+        run(seconds: 20)
+        run(seconds: seconds, 100, .slow, taking: latency)
+        #expect(patient.failing.isEmpty)
     }
 
     @Test mutating func aFewExpensiveRangesAreFoundAmongManyQuickCalls() {

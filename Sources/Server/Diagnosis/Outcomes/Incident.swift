@@ -17,6 +17,8 @@ struct Incident {
     private static let majorShare = 0.6
     /// A share has risen if it is this many times the earlier one.
     private static let minRise = 3.0
+    /// A busy machine delays calls by less, and not for so long.
+    private static let minSlowdown = (seconds: 0.15, periods: 10)
     /// No healthy cluster is this slow, even across continents.
     private static let maxUsualSeconds = 0.5
     /// Slow reads are expensive if they keep this part of a thread busy.
@@ -76,7 +78,9 @@ struct Incident {
             return hasRisen ? share >= Self.notableShare : share >= Self.majorShare && count >= Self.minSteadyCalls
         case .bursts: return lasts && share >= Self.notableShare
         case .latency:
-            let isSlower = share >= Self.majorShare && hasRisen
+            let isSlower =
+                share >= Self.majorShare && hasRisen && meanSeconds >= Self.minSlowdown.seconds
+                && periods >= Self.minSlowdown.periods
             let isVerySlow = share >= Self.notableShare && meanSeconds >= Self.maxUsualSeconds
             return lasts && (isSlower || isVerySlow || readSeconds >= Self.maxReadLoad * seconds)
         }
