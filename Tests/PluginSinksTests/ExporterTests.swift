@@ -76,6 +76,7 @@ import Testing
         #expect(ticket.isSettled)
         try await respond(.received(1))
         var expected = SinkDelivery.State()
+        expected.capacityBytes = MemoryBacklog().maxBytes
         expected.accepted = 6
         expected.settled = 6
         expected.requests = 3
@@ -103,6 +104,7 @@ import Testing
             try await respond(outcome)
         }
         var expected = SinkDelivery.State()
+        expected.capacityBytes = MemoryBacklog().maxBytes
         expected.accepted = 2
         expected.settled = 2
         expected.deadLetters = 1
