@@ -51,6 +51,13 @@ import Testing
         #expect(Moonraftpb_SavedEvents.with { $0.isShutDown = true }.crash(seenBy: .with { $0.bootID = "new" }) == nil)
     }
 
+    @Test func aSavedEventWithAnImpossibleTimeIsDropped() {
+        var damaged = log.all[0]
+        damaged.time = .min
+        log.start(as: own.id, after: [damaged], crash: nil, at: patient.seconds)
+        #expect(log.all.map(\.time) == [patient.seconds, patient.seconds])
+    }
+
     @Test func plannedHandoversAreNoFault() {
         for reason in [HandOverReason.stopping, .requested, .lowerPriority] {
             note(.leaderLost(own, term: 1, .handedOver(to: other, reason)), times: 5)

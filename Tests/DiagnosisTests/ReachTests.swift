@@ -1,3 +1,4 @@
+import Foundation
 import MoonraftAdminWire
 import Testing
 
@@ -11,6 +12,15 @@ import Testing
         #expect(trio.texts == ["m3 cannot reach m2 (refused), although m2 reaches m3."])
         trio.cut(2, to: 3)
         #expect(trio.texts == ["m2 and m3 cannot reach each other, although both run (refused)."])
+    }
+
+    @Test func aReportThatTheCallerPassesOnNamesNoKey() {
+        let report = Moonraftpb_DiagnosisReport.with {
+            $0.findings = [.with { $0.key = Data("secret".utf8) }, .with { $0.detail = "secret" }]
+            $0.observations.watchers = [.with { $0.key = Data("secret".utf8) }]
+        }
+        let response = Moonraftpb_DiagnoseResponse(own: report)
+        #expect(response.ownReport.findings.count == 2 && !response.textFormatString().contains("secret"))
     }
 
     @Test mutating func aLinkGetsAMomentAfterALossAndAfterAStart() {

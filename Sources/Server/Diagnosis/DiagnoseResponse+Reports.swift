@@ -30,12 +30,16 @@ extension Moonraftpb_DiagnoseResponse {
         observations.marks = Self.annotations(reports)
     }
 
+    /// The caller passes the report on, perhaps without a login. So it is short, and names no key.
+    package init(own report: Moonraftpb_DiagnosisReport) {
+        self.init()
+        ownReport.member = report.member
+        ownReport.findings = report.findings.map(\.withoutKeys)
+    }
+
     /// Removes the names of keys and prefixes. A response never has values.
     package mutating func removeKeys() {
-        for index in findings.indices {
-            findings[index].key = Data()
-            findings[index].detail = ""
-        }
+        findings = findings.map(\.withoutKeys)
         for index in observations.watchers.indices {
             observations.watchers[index].key = Data()
             observations.watchers[index].rangeEnd = Data()
@@ -147,5 +151,14 @@ extension Moonraftpb_DiagnoseResponse {
             }
         }
         return annotations
+    }
+}
+
+extension Moonraftpb_Finding {
+    fileprivate var withoutKeys: Self {
+        var finding = self
+        finding.key = Data()
+        finding.detail = ""
+        return finding
     }
 }

@@ -2,6 +2,7 @@
 
 import json
 import re
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -36,8 +37,9 @@ def story(member):
 
 
 def all_tell(members, *expected):
-    eventually(lambda: story(members[0]) == list(expected), 60, 0.5)
-    for member in members[1:]:
+    with suppress(AssertionError):    # the comparison below says more
+        eventually(lambda: story(members[0]) == list(expected), 60, 0.5)
+    for member in members:
         assert story(member) == list(expected)
 
 

@@ -24,6 +24,9 @@ struct ClientProbes {
     }
 
     mutating func run(_ options: GlobalOptions, given: [Endpoint]) async {
+        // The admin socket needs no credentials. The client ports would count the probes as a misconfigured client.
+        let usesSockets = given.allSatisfy { if case .unix = $0.address { true } else { false } }
+        if usesSockets, options.credentials == nil, options.tls == nil { return }
         let targets = targets(given: given, hasTLSOptions: options.tls != nil)
         outcomes = await withTaskGroup(of: (String, Outcome).self) { group in
             for target in targets { group.addTask { (target.description, await Self.ask(target, options)) } }

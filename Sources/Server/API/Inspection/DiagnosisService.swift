@@ -1,6 +1,5 @@
 // Inspection.Diagnose, and its twin for a member without a quorum. SECURITY.md explains what the twin gives away.
 
-import FoundationEssentials
 import MoonraftAdminWire
 import MoonraftBase
 import MoonraftDiagnosis
@@ -55,7 +54,8 @@ final class DiagnosisService {
             running -= 1
             let reports = all.members.map { entry in report(entry, given.probes.first { $0.id == entry.id.rawValue }) }
             var response =
-                given.ownReport ? Self.response(own: reports[0]) : Moonraftpb_DiagnoseResponse(reports: reports)
+                given.ownReport
+                ? Moonraftpb_DiagnoseResponse(own: reports[0]) : Moonraftpb_DiagnoseResponse(reports: reports)
             // Another member knows newer users, so the password may have been changed.
             let revisions = all.members.compactMap { $0.report.diagnosis.member.gauges[MemberRecord.authRevisionGauge] }
             if session != nil, revisions.contains(where: { $0 > Double(context.node.auth.revision) }) {
@@ -84,15 +84,6 @@ final class DiagnosisService {
         report.member.isLearner = listed?.isLearner ?? false
         report.member.clientUrls = listed?.clientURLs ?? []
         return report
-    }
-
-    /// The caller passes the report on, perhaps without a login, so it must be short.
-    private static func response(own report: Moonraftpb_DiagnosisReport) -> Moonraftpb_DiagnoseResponse {
-        var response = Moonraftpb_DiagnoseResponse()
-        response.ownReport = report
-        response.ownReport.clearObservations()
-        for index in report.findings.indices { response.ownReport.findings[index].key.removeAll() }
-        return response
     }
 
     // MARK: Without a quorum

@@ -53,6 +53,7 @@ struct Reach {
             {
                 text += " It was lost \(losses) times in \(Quantity.period(Self.lossSeconds)), as in a crash loop."
             }
+            if !member.clientProblem.isEmpty { text += " A client gets an error too (\(member.clientProblem))." }
             return Symptom(text, members: [member.name])
         }
     }
@@ -99,7 +100,7 @@ struct Reach {
 
     // MARK: Clients
 
-    /// Whether the caller can use any client URL. Otherwise it probably comes through a tunnel or the admin socket.
+    /// Whether the caller can use any client URL. Otherwise it probably comes through a tunnel.
     private var isCallerAClient: Bool { members.contains { $0.hasClientProblem && $0.clientProblem.isEmpty } }
 
     /// The members that should serve the caller, but do not. Other checks report those that are down or have no leader.

@@ -39,7 +39,8 @@ package final class AnnotationLog: Sendable {
     ///   - time: in seconds since 1970.
     package func start(as member: MemberID, after earlier: [Moonraftpb_Mark], crash: String?, at time: Int64) {
         run.withLock { $0.member = member }
-        for mark in earlier {
+        // They come from a file, and checks subtract their times.
+        for mark in earlier where mark.time >= 0 {
             if let kind = Kind(rawValue: mark.kind) { add(kind, mark.text, at: mark.time, fault: mark.fault) }
         }
         let text = crash.map { "The member started after a crash: \($0)." } ?? "The member started."
