@@ -21,8 +21,7 @@ import Testing
 
     @Test(arguments: [
         "get", "get a --keys-only --count-only -w fields", "get a --count-only", "get a --print-value-only -w json",
-        "get a b --from-key", "put", "put a b --ignore-value", "del", "del a b c", "compaction", "config apply",
-        "config rollback", "compaction 1 2",
+        "get a b --from-key", "put", "put a b --ignore-value", "del", "del a b c", "compaction", "compaction 1 2",
         "txn a",
         "lease grant", "lease grant 1 2", "lease grant 0x1", "lease revoke", "lease revoke 1 2", "lease revoke x",
         "lease timetolive", "lease timetolive 1 2", "lease keep-alive", "lease keep-alive --once 1 2", "alarm list a",
@@ -107,8 +106,8 @@ import Testing
         let dangerous = allCommands().filter { ($0.type as? any ClientCommand.Type)?.isDangerous == true }
         #expect(
             dangerous.map(\.path).sorted() == [
-                "alarm disarm", "auth apply", "auth disable", "auth enable", "compaction", "defrag", "del", "end",
-                "import", "lease revoke", "member add",
+                "alarm disarm", "auth apply", "auth disable", "auth enable", "compaction", "config apply", "config rollback",
+                "defrag", "del", "end", "import", "lease revoke", "member add",
                 "member promote", "member remove", "member replace", "member update", "migrate", "move-leader",
                 "plugin activate", "plugin deactivate", "plugin reload", "plugin rollback", "plugin run", "role delete",
                 "role revoke-permission", "sink replay", "undo", "user delete", "user passwd", "user revoke-role",
