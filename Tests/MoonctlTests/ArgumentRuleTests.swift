@@ -106,8 +106,8 @@ import Testing
         let dangerous = allCommands().filter { ($0.type as? any ClientCommand.Type)?.isDangerous == true }
         #expect(
             dangerous.map(\.path).sorted() == [
-                "alarm disarm", "auth apply", "auth disable", "auth enable", "compaction", "config apply", "config rollback",
-                "defrag", "del", "end", "import", "lease revoke", "member add",
+                "alarm disarm", "auth apply", "auth disable", "auth enable", "compaction", "config apply",
+                "config rollback", "defrag", "del", "end", "import", "lease revoke", "member add",
                 "member promote", "member remove", "member replace", "member update", "migrate", "move-leader",
                 "plugin activate", "plugin deactivate", "plugin reload", "plugin rollback", "plugin run", "role delete",
                 "role revoke-permission", "sink replay", "undo", "user delete", "user passwd", "user revoke-role",
