@@ -8,7 +8,7 @@ import etcd3
 import pytest
 
 from accounts import password
-from harness import ETCDCTL_35, Command, eventually, moonctl_binary, run
+from harness import ETCDCTL_35, ROOT, Command, Server, eventually, moonctl_binary, run
 from shop import ctl, shop
 
 pytestmark = pytest.mark.moonraft
@@ -124,3 +124,23 @@ def test_a_lock_of_python_etcd3_is_listed(server):
     with etcd3.client(port=server.client_port) as client, client.lock("report"):
         [lock] = json.loads(run([moonctl_binary(), *server.ctl_flags, "list", "locks", "-o", "json"]).stdout)
     assert lock["name"] == "/locks/report" and lock["address"].startswith("127.0.0.1:")
+
+
+def test_the_leases_of_a_plugins_user_are_not_left_out_in_silence(tmp_path):
+    file = tmp_path / "node.toml"
+    file.write_text("""
+        [[plugin]]
+        name = "auth"
+        path = "%s"
+        config.anonymous = "allow"
+        config.tokens = [{ user = "ops", secret = "the-token-of-the-operators" }]
+        config.rules = [{ prefix = "", access = "readwrite", users = ["ops"] }]
+        """ % (ROOT / "plugins/auth"))
+    member = Server(tmp_path, flags=["--config", str(file)]).start()
+    try:
+        as_ops = [moonctl_binary(), *member.ctl_flags, "--auth-jwt-token=the-token-of-the-operators"]
+        run([*as_ops, "lease", "grant", "60"])
+        assert "leases without an owner" in run([*as_ops, "list", "leases", "--by=ops"]).stderr
+        assert run([*as_ops, "list", "leases", "--by=ann"]).stderr == ""
+    finally:
+        member.stop()

@@ -115,6 +115,11 @@ struct HoldingsReporter: Sendable {
         var report = Moonraftpb_MemberReport()
         report.holdings = request.kind == .leases ? list(leases, request, uses) : listQueues(leases, request, uses)
         report.holdings.fromLeader = node.status.leader.load(ordering: .relaxed) == node.memberID.rawValue
+        if !request.user.isEmpty,
+            leases.contains(where: { $0.owner.isEmpty && describe($0, uses).user == request.user })
+        {
+            report.problem = "this user has leases without an owner, which only the list of all users shows"
+        }
         if leases.count == Self.maxLeases { report.problem = "it has examined only \(Self.maxLeases) leases" }
         return report
     }
