@@ -65,13 +65,16 @@ private func member(_ file: String = "", others: [String] = [], applied: String 
     @Test(arguments: [
         "storage.qouta = 1", "storage.quota = 'much'", "backup.s3-endpoint = 'https://user:secret@host'",
         "backup.recipients = ['AGE-SECRET-KEY-1']", "fairness.user-weights = ['a']", "compaction.auto-retention = 'x'",
+        "backup.folder = 's3://user:sec/ret@bucket'",
+        "compaction.auto-mode = 'revision'\ncompaction.auto-retention = '1h'",
     ])
     func aWrongValueOrASecretIsRejected(line: String) {
         #expect(throws: ConfigurationError.self) { try proposed(line).check(on: load("")) }
     }
 
-    @Test func aMemberThatCannotUseAVersionRunsFromItsFileAndSaysSo() throws {
-        let inUse = try member(folder, applied: "backup.folder = '/archive/{index}'")
+    @Test func aMemberThatCannotUseOneValueUsesTheOthersAndSaysSo() throws {
+        let inUse = try member(folder, applied: "backup.folder = '/archive/{index}'\nstorage.quota = '8GiB'")
+        #expect(inUse.configuration.storage.quotaBytes == 8 << 30)
         #expect(inUse.configuration.backup.directory == "/archive")
         #expect(inUse.version == 0 && inUse.problems.count == 1)
     }
@@ -86,6 +89,24 @@ private func member(_ file: String = "", others: [String] = [], applied: String 
         let file = "cluster.allow-apply = false"
         #expect(throws: ConfigurationError.self) { try proposed("backup.keep = 1").check(on: load(file)) }
         #expect(try member(file, applied: "backup.keep = 1").configuration.backup.keep == 24)
+    }
+
+    @Test func oneMemberThatIgnoresAppliedSettingsDoesNotLowerTheQuotaOfAll() throws {
+        let file = "cluster.allow-apply = false"
+        func quota(others: [String]) throws -> Int? {
+            try member(file, others: others, applied: "storage.quota = '8GiB'").configuration.storage.quotaBytes
+        }
+        #expect(try quota(others: ["", ""]) == 8 << 30)
+        #expect(try quota(others: [file, file]) == 2 << 30)
+    }
+
+    @Test(arguments: [("backup.retention", "'30d'"), ("backup.keep", "99"), ("compaction.auto-retention", "'7d'")])
+    func leavingOutALongerRetentionMustBeConfirmed(key: String, value: String) throws {
+        let file = folder + "compaction.auto-retention = '1h'"
+        let (short, long) = try (member(file), member(file, applied: "\(key) = \(value)"))
+        #expect(long.risks(of: short, named: [], databaseBytes: 0).map { $0.hasPrefix(key) } == [true])
+        #expect(long.risks(of: short, named: [key], databaseBytes: 0).isEmpty)
+        #expect(short.risks(of: long, named: [], databaseBytes: 0).isEmpty)
     }
 
     @Test func aRestoredCopyKeepsItsQuotaButLeavesTheArchiveAlone() throws {
@@ -147,6 +168,16 @@ private func member(_ file: String = "", others: [String] = [], applied: String 
     @Test func withoutAMajorityAllRecipientsCanReadTheArchive() throws {
         let inUse = try member(encrypted(for: oldKey), others: [encrypted(for: newKey)])
         #expect(inUse.configuration.backup.recipients == [oldKey, newKey])
+    }
+
+    @Test func recipientsDoNotSpreadToAnotherArchiveThatIsPlain() throws {
+        let (old, new) = (encrypted(for: oldKey), "backup.folder = '/plain'")
+        for others in [[old], [old, old]] {
+            let first = try member(new, others: others)
+            #expect(!first.configuration.backup.isEnabled && first.encryptionProblem != nil)
+        }
+        #expect(try member(new, others: [new, old]).configuration.backup == load(new).configuration.backup)
+        #expect(try member("backup.folder = '/archive/'", others: [old]).configuration.backup.recipients == [oldKey])
     }
 
     @Test func membersWithoutBackupsHaveNoSayInThem() throws {

@@ -4,10 +4,12 @@ import MoonraftBackup
 import MoonraftTOML
 
 extension LoadedConfiguration {
+    static let allowApplyKey = "cluster.allow-apply"
+
     /// The lines with which this member tells the others the values that the ``Safeguard``s compare.
     package var announcement: [String] {
         let texts = configuration.texts
-        return Safeguard.announcedKeys.map { "\($0)=\(texts[$0] ?? "")" }
+        return (Safeguard.announcedKeys + [Self.allowApplyKey]).map { "\($0)=\(texts[$0] ?? "")" }
     }
 
     /// Takes from a newer configuration what needs no restart.
@@ -36,7 +38,8 @@ extension LoadedConfiguration {
             result.set(setting, try setting.value(toml: text, of: configuration.member.name), origin)
         }
         let folder = result.configuration.backup.directory
-        if folder != configuration.backup.directory, !folder.isEmpty, !folder.hasPrefix("/"),
+        // Another member has resolved its path already.
+        if origin != .otherMembers, folder != configuration.backup.directory, !folder.isEmpty, !folder.hasPrefix("/"),
             !PathResolver.resemblesURL(folder)
         {
             result.configuration.backup.directory = pathPrefix + folder

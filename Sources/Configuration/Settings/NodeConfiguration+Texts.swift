@@ -25,10 +25,14 @@ extension NodeConfiguration {
         return compared
     }
 
-    /// Removes user, password and query from each URL in a text.
+    func sharesArchive(with other: NodeConfiguration) -> Bool {
+        Self.normalized(path: backup.directory) == Self.normalized(path: other.backup.directory)
+    }
+
+    /// Removes user, password and query from each URL in a text. A password can contain slashes, as the keys of AWS do.
     static func withoutCredentials(_ text: String) -> String {
         guard text.utf8.contains(UInt8(ascii: "@")) || text.utf8.contains(UInt8(ascii: "?")) else { return text }
-        return text.replacing(#/://(?:[^/"]*@)?([^"?]*)[^"]*/#) { "://\($0.1)" }
+        return text.replacing(#/://(?:[^/":]*(?::[^"]*)?@)?([^"?]*)[^"]*/#) { "://\($0.1)" }
     }
 
     private var normalized: NodeConfiguration {

@@ -7,6 +7,8 @@ import MoonraftBackup
 struct Safeguard: Sendable {
     /// They are taken together, from one member.
     let keys: [String]
+    /// Whether the first member is certain to keep everything that the second keeps.
+    let covers: @Sendable (NodeConfiguration, NodeConfiguration) -> Bool
     /// The member whose values replace those of `own`; nil if they stay.
     let choose: @Sendable (_ own: NodeConfiguration, _ others: [NodeConfiguration]) -> NodeConfiguration?
 
@@ -23,11 +25,12 @@ struct Safeguard: Sendable {
     static let ofBackups: [Safeguard] = [
         Safeguard(["backup.keep"]) { $0.backup.keep >= $1.backup.keep },
         Safeguard(["backup.interval", "backup.retention"]) { $0.keptSeconds >= $1.keptSeconds },
-        Safeguard(keys: ["backup.recipients"], choose: chooseRecipients),
     ]
 
+    static let ofRecipients = Safeguard(keys: ["backup.recipients"], covers: { _, _ in true }, choose: chooseRecipients)
+
     /// What members tell each other.
-    static let announcedKeys = (ofStorage + ofBackups).flatMap(\.keys) + ["backup.folder"]
+    static let announcedKeys = (ofStorage + ofBackups + [ofRecipients]).flatMap(\.keys) + ["backup.folder"]
 
     /// The most common list that is not empty. If several are equally common, all their keys can read the archive.
     private static func chooseRecipients(_ own: NodeConfiguration, _ others: [NodeConfiguration]) -> NodeConfiguration?
@@ -44,10 +47,8 @@ struct Safeguard: Sendable {
 
 extension Safeguard {
     /// Chooses the median, unless the member's own values are more cautious.
-    ///
-    /// - Parameter covers: whether the first member is certain to keep everything that the second keeps.
     private init(_ keys: [String], covers: @escaping @Sendable (NodeConfiguration, NodeConfiguration) -> Bool) {
-        self.init(keys: keys) { own, others in
+        self.init(keys: keys, covers: covers) { own, others in
             let harmed = others.filter { !covers(own, $0) }.sorted { !covers($1, $0) }
             let memberCount = others.count + 1
             guard 2 * harmed.count >= memberCount else { return nil }

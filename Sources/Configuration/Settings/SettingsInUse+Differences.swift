@@ -56,7 +56,11 @@ package struct ProposedSettings: Sendable {
                 message: "cluster.allow-apply is false, so its settings come only from its file. With the Helm chart, "
                     + "use `helm upgrade`")
         }
-        _ = try own.overridden(by: replicated, from: .standard)
+        // A start only warns of a retention that it cannot use, because etcd accepts it.
+        let warnings = try own.overridden(by: replicated, from: .standard).warnings.dropFirst(own.warnings.count)
+        if replicated["compaction.auto-retention"] != nil, let warning = warnings.first {
+            throw ConfigurationError(message: warning)
+        }
     }
 }
 
@@ -127,7 +131,7 @@ extension SettingsInUse {
         var risks: [String] = []
         if !after.isEnabled {
             if before.isEnabled { risks.append("it would make no more backups") }
-        } else if after.recipients.isEmpty, awaitsRecipients || !before.recipients.isEmpty {
+        } else if after.recipients.isEmpty, encryptionProblem != nil || !before.recipients.isEmpty {
             risks.append("its backups would no longer be encrypted")
         } else {
             let unnamed = changed.subtracting(named).intersection(["backup.folder", "backup.recipients"])
@@ -136,6 +140,19 @@ extension SettingsInUse {
         if changed.contains("storage.quota"), new.configuration.storage.quotaBytes ?? .max <= databaseBytes {
             risks.append("its database of \(databaseBytes) bytes would exceed storage.quota")
         }
-        return risks
+        return risks + deletions(by: new.configuration, through: changed.subtracting(named))
+    }
+
+    /// A member deletes within seconds, and no rollback brings that back.
+    private func deletions(by new: NodeConfiguration, through unnamedKeys: Set<String>) -> [String] {
+        var keys = unnamedKeys
+        if new.compaction.quotaPercent == 0 { keys.subtract(["storage.quota", "compaction.quota-retention"]) }
+        let makesBackups = configuration.backup.isEnabled && new.backup.isEnabled
+        let safeguards = Safeguard.ofStorage + (makesBackups ? Safeguard.ofBackups : [])
+        let texts = new.texts
+        return safeguards.filter { !$0.covers(new, configuration) }.flatMap(\.keys).filter(keys.contains).map { key in
+            "\(key) would return to \(texts[key] ?? ""), which can delete "
+                + (key.hasPrefix("backup.") ? "backups" : "history")
+        }
     }
 }

@@ -13,32 +13,44 @@ package struct SettingsInUse: Sendable {
     package private(set) var version: UInt64 = 0
     /// Why the member does not use a value that it was given, as sentences.
     package private(set) var problems: [String] = []
-    /// Whether backups are off because they would lose their encryption.
-    private(set) var awaitsRecipients = false
+    /// Set while backups are off because they would lose their encryption. It must not keep other settings from changing.
+    package private(set) var encryptionProblem: String?
 
     package var configuration: NodeConfiguration { loaded.configuration }
 
     /// - Parameter announcements: the ``LoadedConfiguration/announcement`` of each other member.
     package init(own: LoadedConfiguration, applied: SettingsVersion, announcements: [[String]]) {
-        let applied = own.configuration.cluster.allowsApply ? applied : SettingsVersion()
+        let allowsApply = own.configuration.cluster.allowsApply
         // A restored copy must neither write the archive of its original, nor return to recipients that were replaced since.
-        let values = applied.values.filter { !applied.isRestored || !$0.key.hasPrefix("backup.") }
+        var values = applied.values.filter { !applied.isRestored || !$0.key.hasPrefix("backup.") }
+        let origin = LoadedConfiguration.Origin.applied(applied.number)
         var overridden = own
         do {
-            overridden = try own.overridden(by: values, from: .applied(applied.number))
-            version = applied.number
+            overridden = try own.overridden(by: values, from: origin)
+            if allowsApply { version = applied.number }
         } catch {
-            problems = ["Version \(applied.number) of the cluster's settings cannot be used: \(error)."]
+            // With the quota or the retention of its file, this member could harm the others.
+            values = values.filter { (try? own.overridden(by: [$0.key: $0.value], from: origin)) != nil }
+            overridden = (try? own.overridden(by: values, from: origin)) ?? own
+            if allowsApply {
+                problems = ["A part of version \(applied.number) of the settings cannot be used: \(error)."]
+            }
         }
-        loaded = overridden
-        intended = overridden.configuration
+        loaded = allowsApply ? overridden : own
+        intended = allowsApply ? overridden.configuration : own.configuration
 
-        let others = announcements.compactMap { lines in
-            try? own.overridden(by: Self.values(in: lines).merging(values) { $1 }, from: .otherMembers).configuration
+        let others = announcements.compactMap { lines -> NodeConfiguration? in
+            let ignoresApplied = lines.contains("\(LoadedConfiguration.allowApplyKey)=false")
+            let announced = Self.values(in: lines).filter { ignoresApplied || values[$0.key] == nil }
+            return try? overridden.overridden(by: announced, from: .otherMembers).configuration
         }
         follow(others, in: Safeguard.ofStorage)
-        if intended.backup.isEnabled { follow(others.filter(\.backup.isEnabled), in: Safeguard.ofBackups) }
-        if applied.isRestored { compareBackups(withRestored: applied) }
+        if intended.backup.isEnabled {
+            let writers = others.filter(\.backup.isEnabled)
+            follow(writers, in: Safeguard.ofBackups)
+            followEncryption(of: writers)
+        }
+        if allowsApply, applied.isRestored { compareBackups(withRestored: applied) }
         fitQuotaIntoMap(own)
     }
 
@@ -60,6 +72,21 @@ package struct SettingsInUse: Sendable {
         }
     }
 
+    /// One encrypted backup closes an archive to plain text. So the recipients of one archive never spread to a plain one.
+    private mutating func followEncryption(of others: [NodeConfiguration]) {
+        let encrypting = others.filter { !$0.backup.recipients.isEmpty }
+        if !intended.backup.recipients.isEmpty || encrypting.contains(where: intended.sharesArchive) {
+            follow(others, in: [Safeguard.ofRecipients])
+        } else if 2 * encrypting.count > others.count {
+            suspendBackups(because: "it has no backup.recipients, unlike the other members")
+        }
+    }
+
+    private mutating func suspendBackups(because reason: String) {
+        loaded.configuration.backup.directory = ""
+        encryptionProblem = "This member makes no backups, because \(reason)."
+    }
+
     private mutating func compareBackups(withRestored applied: SettingsVersion) {
         guard let former = try? loaded.overridden(by: applied.values, from: .applied(applied.number)).configuration
         else { return }
@@ -70,9 +97,7 @@ package struct SettingsInUse: Sendable {
             "The restored data has other values for \(keys.joined(separator: ", ")), which are not used until settings are applied again."
         )
         guard configuration.backup.recipients.isEmpty, !former.backup.recipients.isEmpty else { return }
-        awaitsRecipients = true
-        loaded.configuration.backup.directory = ""
-        problems.append("This member makes no backups, because they were encrypted before the restore.")
+        suspendBackups(because: "they were encrypted before the restore")
     }
 
     /// The map keeps the size that it got at the start, and a member stops if its map is full.

@@ -32,7 +32,9 @@ final class MemberSettings: Sendable {
 
         var unusedValues: [SettingDifference] { inUse.unusedValues(of: latest, own: own) }
 
-        var problems: [String] { inUse.problems + [fileProblem, backupProblem].compactMap(\.self) }
+        var problems: [String] {
+            inUse.problems + [inUse.encryptionProblem, fileProblem, backupProblem].compactMap(\.self)
+        }
 
         fileprivate func settings(with version: SettingsVersion) -> SettingsInUse {
             SettingsInUse(

@@ -73,7 +73,8 @@ def test_quota_limits_and_compaction_change_on_all_members_and_roll_back(tmp_pat
 
         apply(leader, "storage.quota = '32MiB'")
         client.txn(success=[put_op(b"a"), put_op(b"b")])
-        ctl(leader, "config", "rollback")
+        assert "can delete history" in ctl(leader, "config", "rollback", check=False).stderr
+        ctl(leader, "config", "rollback", "--force")
         assert [quota(member) for member in cluster.list()] == [64 << 20] * 3
         history = json.loads(ctl(absent, "config", "history", "-w", "json").stdout)
         assert [version["message"] for version in history] == ["more room", "", "rollback to version 1"]
