@@ -8,7 +8,7 @@ import etcd3
 import pytest
 
 from accounts import password
-from harness import ETCDCTL_35, ROOT, Command, Server, eventually, moonctl_binary, run
+from harness import ETCDCTL_35, ROOT, Command, Server, eventually, moonctl_binary, put_op, run
 from shop import ctl, shop
 
 pytestmark = pytest.mark.moonraft
@@ -144,3 +144,13 @@ def test_the_leases_of_a_plugins_user_are_not_left_out_in_silence(tmp_path):
         assert run([*as_ops, "list", "leases", "--by=ann"]).stderr == ""
     finally:
         member.stop()
+
+
+def test_a_holder_with_a_huge_lease_is_not_mistaken_for_its_waiter(server, client):
+    holder, waiter = client.grant(600).ID, client.grant(600).ID
+    for lease in (holder, waiter):
+        client.put(b"huge/%x" % lease, lease=lease)
+    for batch in range(100):
+        client.txn(success=[put_op(b"filler/%d-%d" % (batch, number), lease=holder) for number in range(100)])
+    [lock] = json.loads(run([moonctl_binary(), *server.ctl_flags, "list", "locks", "huge", "-o", "json"]).stdout)
+    assert (int(lock["lease"], 16), lock["waiting"]) == (holder, 1)

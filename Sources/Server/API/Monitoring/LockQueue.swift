@@ -26,11 +26,16 @@ struct LockQueue {
     var waiters: ArraySlice<Candidate> { candidates.dropFirst() }
 
     /// Finds the queues among the keys of leases. It reads only the key index.
-    static func all(in leases: [LeaseSummary], _ store: MVCCStore) -> [LockQueue] {
+    ///
+    /// - Parameter maxKeys: a lease with more keys is only looked up in the queues that the other leases have.
+    static func all(in leases: [LeaseSummary], _ store: MVCCStore, maxKeys: Int = LeaseSummary.maxKeys) -> [LockQueue] {
         var queues: [[UInt8]: [Candidate]] = [:]
-        for lease in leases where !lease.isShared && lease.keyCount > 0 {
+        var leases = leases.filter { !$0.isShared && $0.keyCount > 0 }
+        _ = leases.partition { $0.keyCount > maxKeys }
+        for lease in leases {
             let suffix = Array("/\(String(lease.id, radix: 16))".utf8)
-            for key in lease.keys where key.count <= maxNameBytes {
+            let keys = lease.keyCount > maxKeys ? queues.keys.prefix(lease.keyCount).map { $0 + suffix } : lease.keys
+            for key in keys where key.count <= maxNameBytes {
                 guard let convention = Convention(key, leaseSuffix: suffix),
                     let metadata = key.withUnsafeBytes(store.metadata(of:)), metadata.lease == lease.id
                 else { continue }

@@ -18,7 +18,7 @@ extension Node {
             let leases = waitForLeases(atMost: Self.maxSearchedLeases, timeout: Self.searchTimeout)
         else { return [] }
         let times = status.replicated.times.withLock { $0 }
-        return LockQueue.all(in: leases.filter { $0.keyCount <= Self.maxKeysOfSearchedLease }, store)
+        return LockQueue.all(in: leases, store, maxKeys: Self.maxKeysOfSearchedLease)
             .filter { !$0.holder.isElection && !$0.waiters.isEmpty }
             .sorted(by: LockQueue.precedes).prefix(Self.maxContendedLocks)
             .map { $0.holding(times, now: secondsSince1970()) { Moonraftpb_Holding($0) } }
