@@ -106,4 +106,10 @@ import Testing
         all[0].findings = [.with { $0.severity = .UNRECOGNIZED(Int(Int32.min)) }]
         #expect(Moonraftpb_DiagnoseResponse(reports: all).members.count == 3)
     }
+
+    @Test(arguments: [true, false]) func aMemberWithoutALeaderDoesNotBlameItsArchive(hasLeader: Bool) {
+        let all = reports { $0.gauges = ["etcd_server_has_leader": hasLeader ? 1 : 0, "moonraft_backup_failing": 1] }
+        let checks = Moonraftpb_DiagnoseResponse(reports: all).findings.map(\.check)
+        #expect(checks == [hasLeader ? "backups-fail" : "no-leader"])
+    }
 }

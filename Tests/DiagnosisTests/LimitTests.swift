@@ -65,4 +65,10 @@ import Testing
         patient.run(seconds: 60)
         #expect(patient.failing == (hasStopped ? [] : ["fast-change"]))
     }
+
+    @Test mutating func aFullDatabaseIsNotAboutToBeFull() {
+        patient.gauges["etcd_server_quota_backend_bytes"] = 200.5e6
+        patient.run(seconds: 400) { $0.gauges["etcd_mvcc_db_total_size_in_use_in_bytes", default: 0] += 1e6 }
+        #expect(texts.first?.hasSuffix("500 kB are left.") == true)
+    }
 }

@@ -112,4 +112,23 @@ import Testing
         response.removeKeys()
         #expect(!response.textFormatString().contains("secret"))
     }
+
+    @Test mutating func theVictimOfAFullDatabaseIsNotBlamed() {
+        run(seconds: 10, 100, .failed(.resourceExhausted, .noSpace, plugin: nil))
+        #expect(patient.record.findings.first?.advice.hasPrefix("Make room") == true)
+    }
+
+    @Test mutating func aPluginThatFailsIsOneFindingWithTheLastChangeOfPlugins() {
+        run(seconds: 10)
+        patient.record.annotations.notePluginReload(at: patient.seconds)
+        patient.run(seconds: 2) { $0.pluginErrors["owners"] = 1 }
+        let first = patient.report(as: "a")
+        patient.run(seconds: 2) { $0.pluginErrors["owners"] = 3 }
+        let findings = Moonraftpb_DiagnoseResponse(reports: [first, patient.report(as: "b")]).findings
+        let text = """
+            The plugin owners has failed 3 times in the last minute. The last change: The member reloaded its plugins \
+            (4 s ago).
+            """
+        #expect(findings.map(\.text) == [text])
+    }
 }

@@ -11,6 +11,7 @@ struct Patient {
     var gauges = ["etcd_server_has_leader": 1.0]
     var isAudited = false
     var puts = 0.0
+    var pluginErrors: [String: Double] = [:]
     var sample = MemberSample()
     private(set) var seconds: Int64 = 1_000_000
 
@@ -22,6 +23,9 @@ struct Patient {
             sample.metrics = Exposition.snapshot { out in
                 for (name, value) in gauges { out.single(name, .gauge, "", value) }
                 out.sample("grpc_server_msg_received_total", labels: [("grpc_method", "Put")], puts)
+                for (plugin, count) in pluginErrors {
+                    out.sample("moonraft_plugin_errors_total", labels: [("plugin", plugin)], count)
+                }
                 if isAudited { out.sample("moonraft_plugin_calls_total", labels: [("hook", "audit")], 1) }
             }
             record.add(sample, at: Instant.distantPast + .seconds(seconds), time: seconds)

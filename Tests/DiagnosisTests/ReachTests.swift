@@ -78,4 +78,21 @@ import Testing
         trio[2].uptimeSeconds = 14
         #expect(trio.checks == ["client-url-fails"] && trio.diagnosis.findings[0].members == ["m3"])
     }
+
+    @Test mutating func theMemberThatAllBrokenLinksShareIsTheSuspect() {
+        trio.cut(1, to: 3)
+        #expect(trio.diagnosis.findings[0].advice.contains("certificate of both."))
+        trio.cut(2, to: 3)
+        #expect(trio.diagnosis.findings[0].advice.contains("certificate of m3."))
+        trio.cut(1, to: 2)
+        #expect(trio.diagnosis.findings[0].advice.contains("certificate of both."))
+    }
+
+    @Test mutating func aMemberInACrashLoopNeedsNoFurtherStart() {
+        trio.loseReport(of: 3)
+        for source in [1, 2] { trio.cut(source, to: 3) }
+        #expect(trio.diagnosis.findings[0].advice.contains("start it again"))
+        trio[1, to: 3].lossSeconds = [50, 40, 30]
+        #expect(trio.diagnosis.findings[0].advice.hasPrefix("Read the end of its log."))
+    }
 }

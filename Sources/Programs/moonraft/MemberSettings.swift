@@ -94,6 +94,8 @@ final class MemberSettings: Sendable {
 }
 
 extension MemberSettings: SettingsAdministration {
+    var comparedTexts: [String: String] { current.inUse.intended.comparedTexts }
+
     func show() -> Moonraftpb_MemberSettings {
         let state = current
         let texts = state.inUse.configuration.texts

@@ -97,7 +97,10 @@ extension Moonraftpb_DiagnoseResponse {
 
     private static func findingsOfMembers(_ reports: [Moonraftpb_DiagnosisReport]) -> [Moonraftpb_Finding] {
         reports.flatMap { report in
-            report.findings.compactMap { finding in
+            let lacksLeader = report.findings.contains { $0.check == "no-leader" }
+            return report.findings.compactMap { finding -> Moonraftpb_Finding? in
+                // A backup needs a leader, so its failure says nothing about the archive.
+                if lacksLeader, finding.check == "backups-fail" { return nil }
                 var finding = finding
                 guard case .anyMember? = checks.first(where: { $0.name == finding.check })?.detector else {
                     if finding.members.isEmpty { finding.members = [report.member.name] }

@@ -80,6 +80,14 @@ def test_quota_limits_and_compaction_change_on_all_members_and_roll_back(tmp_pat
         assert [version["message"] for version in history] == ["more room", "", "rollback to version 1"]
 
 
+def test_doctor_sees_no_difference_right_after_an_apply(tmp_path):
+    with Cluster(tmp_path, 3) as cluster:
+        leader = cluster.start().wait_leader()
+        for size in range(1, 6):
+            apply(leader, "storage.quota = '%dGiB'" % size)
+            assert "storage.quota differs" not in findings(leader)
+
+
 def test_backups_begin_and_become_encrypted_and_a_restored_copy_leaves_them_alone(start, tmp_path):
     member, _ = start()
     archive, key = tmp_path / "archive", tmp_path / "key"

@@ -147,7 +147,7 @@ final class Monitor: Sendable {
         report.member.state = statistics.message
         report.member.links = collector.peers().map { Moonraftpb_Link($0) }
         report.member.fingerprints = options.diagnosis.fingerprints()
-        report.member.settings = options.diagnosis.clusterWideSettings
+        report.member.settings = options.settings?.comparedTexts ?? options.diagnosis.clusterWideSettings
         if request.bundle {
             report.member.ownSettingKeys = Set(options.diagnosis.settings.keys).subtracting(report.member.settings.keys)
                 .sorted()

@@ -1,5 +1,6 @@
 import FoundationEssentials
 import MoonraftAdminWire
+import MoonraftProgress
 
 /// One row of the table from which `moonctl doctor`, the console, `alerts.yml` and the index of the runbook come.
 ///
@@ -44,11 +45,12 @@ struct Symptom: ExpressibleByStringInterpolation {
     var subject = ""
     var weight = 0.0
 
-    init(_ text: String, members: [String]? = nil, key: Data = Data(), command: String? = nil) {
+    init(_ text: String, members: [String]? = nil, key: Data = Data(), command: String? = nil, advice: String? = nil) {
         self.text = text
         self.members = members
         self.key = key
         self.command = command
+        self.advice = advice
     }
 
     init(stringLiteral text: String) { self.init(text) }
@@ -109,6 +111,13 @@ extension MemberRecord {
     /// Whether the series of a gauge with this label is 1.
     func isSet(_ name: String, _ label: String, _ value: String) -> Bool {
         series(name, equal: 1).contains { $0[label] == value }
+    }
+
+    /// The events of these kinds with their ages, the newest first.
+    func events(of kinds: [AnnotationLog.Kind], at isWanted: (_ time: Int64) -> Bool = { _ in true }) -> [String] {
+        let marks = annotations.all.filter { mark in isWanted(mark.time) && kinds.contains { $0.rawValue == mark.kind }
+        }
+        return marks.reversed().map { "\($0.text.dropLast()) (\(Quantity.period(Double(time - $0.time))) ago)" }
     }
 
     var isStalled: Bool { self["moonraft_stalled"] == 1 }

@@ -42,27 +42,31 @@ struct Reach {
             if member.name == id {
                 return Symptom(
                     "The member was added, but has never started. Remove it if it never will.", members: [id],
-                    command: "moonctl member remove \(id)")
+                    command: "moonctl member remove \(id)",
+                    advice: "Check its peer URL in `moonctl member list`, and start it there.")
             }
             let down = members.links(to: member).filter { !$0.connected }
             var text = "The member does not respond (\(down.first?.problem ?? member.problem))."
+            var advice: String?
             if let link = down.first(where: \.hasShutdownSeconds) {
                 text += " It was shut down \(Quantity.period(link.shutdownSeconds)) ago, and has not come back."
             } else if let losses = down.map({ $0.losses(within: Self.lossSeconds) }).max(),
                 losses >= Self.unstableLosses
             {
                 text += " It was lost \(losses) times in \(Quantity.period(Self.lossSeconds)), as in a crash loop."
+                advice = "Read the end of its log. If that has no error, look for a lack of memory in the kernel's log."
             }
             if !member.clientProblem.isEmpty { text += " A client gets an error too (\(member.clientProblem))." }
-            return Symptom(text, members: [member.name])
+            return Symptom(text, members: [member.name], advice: advice)
         }
     }
 
     // MARK: Links
 
-    /// One symptom for each pair of running members whose link is broken or unstable.
+    /// One symptom for each pair of running members whose link is broken or unstable. If one member is in all pairs,
+    /// the advice names it.
     var brokenLinks: [Symptom] {
-        members.indices.flatMap { index in
+        var symptoms: [Symptom] = members.indices.flatMap { index in
             members[(index + 1)...].compactMap { other in
                 let one = members[index]
                 let text =
@@ -70,6 +74,18 @@ struct Reach {
                 return text.map { Symptom($0, members: [one.name, other.name]) }
             }
         }
+        let common = members.map(\.name).filter { name in symptoms.allSatisfy { $0.members?.contains(name) == true } }
+        if common.count == 1 {
+            for index in symptoms.indices { symptoms[index].advice = Self.linkAdvice(suspect: common[0]) }
+        }
+        return symptoms
+    }
+
+    static func linkAdvice(suspect: String) -> String {
+        """
+        Check the network, the firewall, the peer URL and the peer certificate of \(suspect). Restart no other member \
+        meanwhile, because that can cost the quorum.
+        """
     }
 
     private func outage(_ source: Member, _ target: Member) -> String? {

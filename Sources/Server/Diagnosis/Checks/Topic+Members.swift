@@ -109,11 +109,7 @@ extension Topic {
             checks: [
                 Check(
                     name: "link-broken", severity: .warning,
-                    advice:
-                        """
-                        Check the firewall, the peer URLs and the peer certificates of both. Restart no other member \
-                        meanwhile, because that can cost the quorum.
-                        """,
+                    advice: Reach.linkAdvice(suspect: "both"),
                     command: "moonctl member list",
                     detector: .cluster { Reach($0).brokenLinks },
                     alerts: [

@@ -42,8 +42,12 @@ extension Topic {
                                 $0["plugin"] == plugin
                             }
                             let isBudget = reasons["time"] != nil || reasons["instructions"] != nil
-                            return
-                                "The plugin \(plugin) has failed \(Quantity.whole(count)) times in the last minute\(isBudget ? ", and is too slow for its budget" : "")."
+                            let change = member.events(of: [.activation]).first.map { " The last change: \($0)." } ?? ""
+                            var symptom: Symptom =
+                                "The plugin \(plugin) has failed \(Quantity.whole(count)) times in the last minute\(isBudget ? ", and is too slow for its budget" : "").\(change)"
+                            symptom.subject = plugin
+                            symptom.weight = count
+                            return symptom
                         }
                     },
                     alerts: [

@@ -7,6 +7,8 @@ struct ResourceReading {
     private static let freeDiskBytes = (least: 256e6, ample: 4e9)
     /// A few busy moments of an idle member are no shortage.
     private static let minThrottledPeriods = 20.0
+    /// From this share on, a resource is shown as 100 % used, and a time until it is full would contradict that.
+    private static let fullShare = 0.995
 
     private let resource: Resource
     private let member: MemberRecord
@@ -100,6 +102,7 @@ struct ResourceReading {
         guard used < limit, let freeBytes = resource.freeBytes,
             let trend = member.statistics.forecast(now: member.current, freeBytes: { freeBytes($0, Float(limit)) })
         else { return nil }
+        if used >= Self.fullShare * limit { return " \(text(limit - used)) are left." }
         return " At \(text(trend.bytesPerSecond * 60)) a minute, it will be full in \(Quantity.period(trend.seconds))."
     }
 

@@ -13,7 +13,8 @@ extension Incident {
 
     /// - Parameter more: further sentences about the cause.
     func symptom(on member: MemberRecord, _ more: String = "") -> Symptom {
-        let example = outcomes.max { $0.count < $1.count }
+        let method = outcomes.ranked(by: \.method, \.count).first?.key
+        let example = outcomes.filter { $0.method == method }.max { $0.count < $1.count }
         let age = Quantity.period(Double(member.time - since))
         let amount = "It began \(age) ago; a member counted \(Quantity.whole(count)) in \(Quantity.period(seconds))."
         var symptom = Symptom("\(headline) \(amount)\(more)\(changes(member))", key: Data(example?.prefix ?? []))
@@ -74,13 +75,7 @@ extension Incident {
     }
 
     private func changes(_ member: MemberRecord) -> String {
-        let kinds = suspects
-        let marks = member.annotations.all.filter { mark in
-            Self.changeSeconds.contains(mark.time - since) && kinds.contains { $0.rawValue == mark.kind }
-        }
-        let texts = marks.suffix(Self.maxNames).reversed().map {
-            "\($0.text.dropLast()) (\(Quantity.period(Double(member.time - $0.time))) ago)"
-        }
+        let texts = member.events(of: suspects) { Self.changeSeconds.contains($0 - since) }.prefix(Self.maxNames)
         return texts.isEmpty ? "" : " Just before: \(texts.joined(separator: "; "))."
     }
 
@@ -107,6 +102,10 @@ extension Incident {
                 "A client does not log in, or keeps a token that has ended. Find it by its address.",
                 "moonctl list connections"
             )
+        case .failed(_, .noSpace, _):
+            ("Make room in the database or on the disk. Another client may have filled it.", "moonctl usage")
+        case .failed(_, .compacted, _):
+            (#"Keep more history, or let the client read newer revisions. The log says who has "compacted"."#, "")
         case .refused(.limit): ("End the connections that a client has leaked.", "moonctl list connections")
         case .refused: (#"Check the settings of that client. The log has "refused a client connection"."#, "")
         case .slow where mainStep == Outcome.readStep:
