@@ -19,7 +19,7 @@ struct PluginCommand: CommandGroup {
     /// The commands that only `moonctl plugin` has.
     static let clusterCommands = [
         "push", "promote", "drop", "diff", "activate", "rollback", "deactivate", "list", "bound", "status", "reload",
-        "run", "errors",
+        "run", "errors", "verify",
     ]
 }
 

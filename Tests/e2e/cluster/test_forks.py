@@ -282,6 +282,8 @@ def test_a_member_that_returns_alone_with_a_smaller_size_names_the_way_out(tmp_p
     site = Site(tmp_path)
     ids = site.form(3)
     written = write(site[0], b"key/")
+    with site[0].client() as client:
+        client.call("Maintenance.Hash")    # waits until the writes are on this member's disk
     for member in site[:3]:
         member.kill()
     site.configure(1)

@@ -97,6 +97,9 @@ def test_a_new_cluster_begins_only_when_every_member_has_said_that_it_is_empty(p
 def test_without_a_quorum_members_wait_and_their_advice_brings_the_data_back(pods):
     pods.form(3)
     put(pods[2])
+    # The other two disks suffice to commit the put. A hash waits until this member has saved it too.
+    with pods[2].client() as client:
+        client.call("Maintenance.Hash")
     pods[2].kill()
     for pod in pods[:2]:
         pod.lose_volume()

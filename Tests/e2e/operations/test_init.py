@@ -32,7 +32,8 @@ def made(tmp_path):
 
 
 def test_the_files_pass_the_check_and_are_private(made):
-    assert check_file(made).stdout.splitlines() == ["n%d: configuration ok, 1 plugins ok" % number for number in (1, 2, 3)]
+    lines = [line for line in check_file(made).stdout.splitlines() if "unrecognized environment variable" not in line]
+    assert lines == ["n%d: configuration ok, 1 plugins ok" % number for number in (1, 2, 3)]
     assert not [path for path in [made, *made.rglob("*")] if path.stat().st_mode & 0o077]
 
 

@@ -19,7 +19,8 @@ pytestmark = [pytest.mark.skipif(program() is None, reason="no Prometheus: scrip
 
 #: They measure the machine, which may be busy with other tests.
 SPEED = {"MoonraftRequestsSlow", "MoonraftPeersSlow", "MoonraftLogDiskSlow", "MoonraftDatabaseDiskSlow",
-         "MoonraftHeartbeatsLate", "MoonraftClientFloods", "MoonraftClientSlowed", "MoonraftNearLimit"}
+         "MoonraftHeartbeatsLate", "MoonraftClientFloods", "MoonraftClientSlowed", "MoonraftNearLimit",
+         "MoonraftMemberPaused"}
 
 
 def rate(series, labels=""):
@@ -131,7 +132,7 @@ def test_a_cluster_is_healthy_changes_its_leader_and_loses_a_member(cluster, who
             assert lag < time.monotonic() - ended + 1
         assert not prometheus.alerts() & {"MoonraftNoQuorum", "MoonraftNoLeader"}
         lost.spawn()
-        eventually(lambda: prometheus.alerts() <= SPEED, PATIENCE, 0.5)
+        eventually(lambda: prometheus.alerts() - SPEED == (set() if IS_ETCD else {"MoonraftMemberCrashed"}), PATIENCE, 0.5)
         if not IS_ETCD:
             # The leader reports the lag, and its last scrape may be older than that of the member that is back.
             eventually(lambda: prometheus.query("max(moonraft_follower_lag_entries) < 10"), PATIENCE)

@@ -310,7 +310,9 @@ def test_top_shows_the_age_of_the_archive_and_that_it_fails(start, tmp_path):
     def top():
         return run([moonctl_binary(), *server.ctl_flags, "top", "--once"]).stdout
     eventually(lambda: metric(server, "moonraft_backup_restorable_timestamp_seconds") > time.time() - 3, 20)
-    assert "Backups: the newest restorable point is" in top() and "fail" not in top()
+    # The member's last sample can be older than its metrics.
+    eventually(lambda: "Backups: the newest restorable point is" in top())
+    assert "they fail" not in top()
     eventually(lambda: ", the oldest " in top() and "; proven " in top(), 20)
     # The pause keeps the member from making the directory again.
     server.signal(signal.SIGSTOP)

@@ -464,7 +464,7 @@ def test_quorum_lost_for_good(tmp_path, binary):
         last = client.put(b"last", b"1").header.revision
     with survivor.client() as client:
         assert client.get(b"last").value == b"1", "a linearizable read: the survivor has it all"
-        ids = client.range(b"x").header
+        ids = client.call("Maintenance.Hash").header    # waits until that is on its disk
     for member in trio.members:
         member.kill()
     flags = survivor.flags
