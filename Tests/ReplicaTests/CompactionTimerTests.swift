@@ -69,6 +69,15 @@ import Testing
             compactions(cluster).last == .compacted(revision: 6, records: 4, requests: 1, took: .zero, by: .automatic))
     }
 
+    @Test func anEmptyClusterIsNotCompactedSoItStillTakesAMigration() throws {
+        let cluster = try Cluster.led { $0.replica.autoCompaction = .periodic(.seconds(10)) }
+        try cluster.pass(ticks: 230)
+        #expect(try compactRevision(cluster) <= 0)
+        try cluster.put("k", by: 1)
+        try cluster.pass(ticks: 230)
+        #expect(try compactRevision(cluster) == 2)
+    }
+
     @Test func aNewLeaderDoesNotRestartTheWaitForAPeriodicCompaction() throws {
         let cluster = try Cluster.led { $0.replica.autoCompaction = .periodic(.seconds(10)) }
         for _ in 0..<5 { try cluster.put("k", by: 1) }

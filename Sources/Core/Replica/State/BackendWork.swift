@@ -192,6 +192,8 @@ struct BackendWork {
         let target = autoCompactor.tick(now: now, currentRevision: machine.store.currentRevision) { age in
             clock.revision(olderThan: age, in: machine.times, now: now)
         }
+        // A compacted cluster no longer counts as empty. It would reject a migration.
+        guard machine.store.currentRevision > 1 else { return nil }
         return target.flatMap { $0 > machine.store.compactRevision ? $0 : nil }
     }
 
