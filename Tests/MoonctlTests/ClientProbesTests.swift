@@ -17,9 +17,22 @@ import Testing
             }
         })
 
+    private func targets(from endpoint: String, hasTLSOptions: Bool = false, hasCredentials: Bool = true) throws
+        -> [String]
+    {
+        try probes.targets(given: [Endpoint(endpoint)], hasTLSOptions: hasTLSOptions, hasCredentials: hasCredentials)
+            .map(\.description)
+    }
+
     @Test func aUserOfTLSSendsNoPasswordToAPlainURL() throws {
-        #expect(try probes.targets(given: [Endpoint("a:1")], hasTLSOptions: true) == [Endpoint("https://a:1")])
-        #expect(try probes.targets(given: [Endpoint("b:1")], hasTLSOptions: false).count == 2)
+        #expect(try targets(from: "a:1", hasTLSOptions: true) == ["https://a:1"])
+        #expect(try targets(from: "b:1").count == 2)
+    }
+
+    @Test(arguments: ["127.0.0.1:1", "http://localhost:1", "[::1]:1", "unix:admin.sock"])
+    func aPasswordForALocalEndpointDoesNotLeaveTheMachineInPlainText(endpoint: String) throws {
+        #expect(try targets(from: endpoint) == ["https://a:1"])
+        #expect(try targets(from: endpoint, hasCredentials: false).count == 2)
     }
 
     @Test mutating func aURLMustLeadToItsMember() {

@@ -19,6 +19,8 @@ final class EventFile: Sendable {
     }
 
     private static let interval = Duration.seconds(2)
+    /// Twice what a full ``AnnotationLog`` of the longest texts in ASCII needs. A larger file counts as damaged.
+    private static let maxBytes = 2 << 20
 
     let annotations = AnnotationLog()
     private let path: String
@@ -50,8 +52,10 @@ final class EventFile: Sendable {
     }
 
     private func read() -> Moonraftpb_SavedEvents? {
-        guard FileManager.default.fileExists(atPath: path) else { return nil }
+        var file = stat()
+        guard stat(path, &file) == 0 else { return nil }
         do {
+            guard file.st_size <= Self.maxBytes else { throw DiskError(.read, path: path, .system(EFBIG)) }
             return try Moonraftpb_SavedEvents(serializedBytes: [UInt8](Data(contentsOf: URL(filePath: path))))
         } catch {
             logger.warning("the events of earlier runs cannot be read", metadata: ["reason": "\(error)"])

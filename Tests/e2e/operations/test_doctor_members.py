@@ -130,3 +130,16 @@ def test_one_member_has_other_users_authorities_plugins_and_another_token_key(tm
         assert key == "The key for signed tokens (auth.token) differs: variant 1 on m1 and m2; variant 2 on m3."
         assert "client-tls.trusted-ca-file differs" in authorities and authorities.count("SHA-256") == 3
         assert plugin == "The plugin look differs: none on m1 and m2; present on m3."
+
+
+def test_a_huge_file_of_events_is_not_read_into_memory(tmp_path):
+    member = Server(tmp_path)
+    try:
+        member.start().terminate()
+        with open(member.data / "member/events", "wb") as events:
+            events.truncate(100 << 20)
+        member.start()
+        eventually(lambda: "File too large" in member.log_text())
+        assert story(member) == []
+    finally:
+        member.stop()

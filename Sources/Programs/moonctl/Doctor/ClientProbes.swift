@@ -11,15 +11,21 @@ struct ClientProbes {
     let diagnosis: Moonraftpb_DiagnoseResponse
     /// By URL.
     var outcomes: [String: Outcome] = [:]
+    /// One for each member that could only have been tried with less protection than the user's endpoints have.
+    private(set) var notes: [String] = []
 
     /// The URLs to try. The user's endpoints may be the only way to a member that is cut off.
-    func targets(given: [Endpoint], hasTLSOptions: Bool) -> Set<Endpoint> {
+    func targets(given: [Endpoint], hasTLSOptions: Bool, hasCredentials: Bool) -> Set<Endpoint> {
         let advertised = diagnosis.members.flatMap { $0.clientUrls.prefix(Self.maxURLs) }.compactMap {
             try? Endpoint($0)
         }
         // A member list must not make a client send its credentials in plain text.
         let needsTLS = given.contains { $0.usesTLS(hasOptions: hasTLSOptions) }
-        let safe = advertised.filter { !needsTLS || $0.usesTLS(hasOptions: hasTLSOptions) }
+        // Nor may they leave a machine on which the user has kept them, perhaps with a tunnel.
+        let staysLocal = hasCredentials && given.allSatisfy(\.isLocal)
+        let safe = advertised.filter { url in
+            url.usesTLS(hasOptions: hasTLSOptions) || (!needsTLS && (url.isLocal || !staysLocal))
+        }
         return Set(diagnosis.members.allSatisfy(\.responds) ? safe : safe + given)
     }
 
@@ -27,7 +33,14 @@ struct ClientProbes {
         // The admin socket needs no credentials. The client ports would count the probes as a misconfigured client.
         let usesSockets = given.allSatisfy { if case .unix = $0.address { true } else { false } }
         if usesSockets, options.credentials == nil, options.tls == nil { return }
-        let targets = targets(given: given, hasTLSOptions: options.tls != nil)
+        let targets = targets(
+            given: given, hasTLSOptions: options.tls != nil, hasCredentials: options.credentials != nil)
+        let tried = Set(targets.map(\.description))
+        notes = diagnosis.members.filter { tried.isDisjoint(with: $0.clientUrls) }.compactMap { member in
+            member.clientUrls.first { $0.hasPrefix("http:") }.map {
+                "\($0) of \(member.name) was not tried, because it has no TLS. To try it, use it as the endpoint."
+            }
+        }
         outcomes = await withTaskGroup(of: (String, Outcome).self) { group in
             for target in targets { group.addTask { (target.description, await Self.ask(target, options)) } }
             return await group.reduce(into: [:]) { $0[$1.0] = $1.1 }
@@ -78,5 +91,12 @@ struct ClientProbes {
             let isDenial = error.kind == .tokenRejected || (error.kind == .rejected && !error.mayLackQuorum)
             return isDenial && error.reason != .authenticationFailed ? nil : error.clientText
         }
+    }
+}
+
+extension Endpoint {
+    fileprivate var isLocal: Bool {
+        guard case .tcp(let host, _) = address else { return true }
+        return host == "localhost" || host == "::1" || host.wholeMatch(of: #/127(?:\.[0-9]+){3}/#) != nil
     }
 }

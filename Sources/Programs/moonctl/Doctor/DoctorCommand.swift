@@ -81,8 +81,10 @@ struct DoctorCommand: ClientCommand {
         await probes.run(session.options, given: session.endpoints)
         var request = request
         request.probes = probes.results
-        if request.probes.isEmpty { return probes.diagnosis }
-        return try await client.diagnose(request)
+        var diagnosis = probes.diagnosis
+        if !request.probes.isEmpty { diagnosis = try await client.diagnose(request) }
+        diagnosis.notes += probes.notes
+        return diagnosis
     }
 
     private static func hint(_ error: CallError) -> String? {
