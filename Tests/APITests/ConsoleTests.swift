@@ -33,7 +33,7 @@ import Testing
             status.statistics.followerLag.withLock { $0 = [FollowerLag(member: 9, entries: 11, since: nil)] }
             let peers = [PeerCounters(id: 8), PeerCounters(id: 9)]
             peers.first?.set(.isActive, 1)
-            var options = APIOptions()
+            let options = APIOptions()
             options.quotaBytes = 12
             var loop = idle
             loop.rpc.connectionsOpen = 10
