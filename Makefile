@@ -1,6 +1,6 @@
 # Everything a developer or an operator types. The work is done by scripts/, so that each can be read and run alone.
 
-.PHONY: run cluster build package image release publish site check-workflows check-library check test test-long test-upgrade test-parity test-clients test-programs test-kubernetes torture soak failover availability fuzz sim sim-long sim-mutations lint format bench proto docs screenshots clean
+.PHONY: run cluster build package image release publish site check-workflows check-library check test test-long test-candidate test-upgrade test-parity test-clients test-programs test-kubernetes torture soak failover availability fuzz sim sim-long sim-mutations lint format bench proto docs screenshots clean
 
 run:
 	scripts/install-deps.sh
@@ -53,11 +53,17 @@ test:
 	scripts/install-deps.sh --test
 	scripts/test.sh
 
-# Slow variations, ThreadSanitizer, the planted bugs, and the end-to-end tests on a debug build.
+# Slow variations, ThreadSanitizer, the planted bugs, and the end-to-end tests on a debug build: make test-long [STAGES="costs threads"]
 test-long:
 	scripts/install-deps.sh
 	scripts/install-deps.sh --test
-	scripts/test.sh --long
+	scripts/long-tests.py $(STAGES)
+
+# Every long run that has not passed on this version yet (RELEASING.md).
+test-candidate:
+	scripts/install-deps.sh
+	scripts/install-deps.sh --test
+	scripts/long-tests.py --candidate $(STAGES)
 
 # A rolling upgrade from a build of the previous release, and the way back.
 test-upgrade: build
@@ -138,7 +144,7 @@ sim:
 sim-long: sim
 	SEEDS=$(SEEDS) FROM=$(FROM) scripts/sim-long.sh
 
-# Whether the simulator finds the bugs that are planted for it (docs/internals/planted-bugs.md): make sim-mutations [BUGS="name name"]
+# Whether the simulator finds the bugs that are planted for it (Tests/planted-bugs.md): make sim-mutations [BUGS="name name"]
 sim-mutations:
 	scripts/planted-bugs.py $(BUGS)
 

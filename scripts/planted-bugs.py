@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Checks that the simulator finds the bugs of docs/internals/planted-bugs.md.
+"""Checks that the simulator finds the bugs of Tests/planted-bugs.md.
 
 It copies the sources to .build-sim-mutations/tree, plants all bugs there, and builds the simulator from this copy. Then
 it runs the simulator once for each bug, two at a time. A run that ends with an error has found its bug.
@@ -43,7 +43,7 @@ func planted(_ bug: PlantedBug) -> Bool { PlantedBug.active == bug }
 def read_bugs():
     """For each bug its number of seeds and whether only mistakes count, and all edits as (bug, file, lines to find, lines to put there)."""
     seeds, edits = {}, []
-    for name, text in BUG.findall((ROOT / "docs/internals/planted-bugs.md").read_text()):
+    for name, text in BUG.findall((ROOT / "Tests/planted-bugs.md").read_text()):
         number = SEEDS.search(text)
         seeds[name] = (int(number[1]), bool(number[2])) if number else (USUAL_SEEDS, False)
         for path, lines in EDIT.findall(text):
@@ -67,7 +67,7 @@ def plant(edits):
         texts[path] = text.replace("\n" + old, "\n" + new, 1)[1:]
         cases["/".join(path.split("/")[:3])].add(name)
     if misfits:
-        sys.exit("docs/internals/planted-bugs.md no longer fits the code.\n" + "\n".join(misfits))
+        sys.exit("Tests/planted-bugs.md no longer fits the code.\n" + "\n".join(misfits))
     for module, names in cases.items():
         texts[module + "/PlantedBug.swift"] = SWITCH % (", ".join(sorted(names)), VARIABLE)
     return texts

@@ -4,14 +4,13 @@
 #   test.sh --check [FILTER]   lint and unit tests
 #   test.sh                    what CI runs: those, and the tests of the release build
 #   test.sh --end-to-end       only its last stage, with the programs that are in bin/
-#   test.sh --long             the slow variations
+#   test.sh --long STAGE       one stage of scripts/long-tests.py
 #
-# The first stage that fails ends the run. Only a long run continues, because nobody waits for it.
+# The first stage that fails ends the run.
 set -uo pipefail
 cd "$(dirname "$0")/.."
 
 mode="${1:-}"
-failed=()
 times=()
 # The end of a long log must name the tests that have failed.
 export TEST_FAILURES="$(mktemp)"
@@ -30,13 +29,10 @@ trap finish EXIT
 stage() {
     local name="$1" started=$SECONDS verdict=
     shift
-    if ! "$@"; then
-        failed+=("$name")
-        verdict=", FAILED"
-    fi
+    "$@" || verdict=", FAILED"
     times+=("== $name: $((SECONDS - started)) s$verdict")
     echo "${times[-1]}"
-    [ -z "$verdict" ] || [ "$mode" = --long ] || exit 1
+    [ -z "$verdict" ] || exit 1
 }
 
 # Runs a command on the CPU time that the next stages leave, so that their tests still meet their deadlines.
@@ -87,6 +83,29 @@ costs() {
     scripts/install-deps.sh valgrind perl binutils && PYTHONDONTWRITEBYTECODE=1 Benchmarks/costs.py bin/moonraft
 }
 
+long_stage() {
+    case "$1" in
+        unit | examples | library* | debug-end-to-end) scripts/build-tests.sh || return ;;
+    esac
+    case "$1" in
+        unit) scripts/test-unit.sh ;;
+        costs) costs ;;
+        threads) scripts/test-threads.sh ;;
+        short-soak) scripts/torture.sh soak ;;
+        availability) scripts/torture.sh availability ;;
+        simulation) scripts/build.sh moonraft-sim && simulate 2000 ;;
+        examples) scripts/test-examples.sh ;;
+        library) scripts/test-library.sh --faults 600 ;;
+        library-on-etcd) library_under_faults_of_etcd ;;
+        upgrade) scripts/test-upgrade.sh ;;
+        planted-bugs) scripts/planted-bugs.py ;;
+        slow-end-to-end) slow_end_to_end ;;
+        # Only the debug build checks assertions and exclusive access to memory.
+        debug-end-to-end) E2E_WORKERS="${E2E_WORKERS:-2}" end_to_end .build-debug/debug -m "not long and not release_speed" ;;
+        *) echo "there is no stage $1" >&2 && return 2 ;;
+    esac
+}
+
 if [ "$mode" = --check ]; then
     in_background scripts/lint.sh ${2:+--changed}
     stage "debug build" scripts/build-tests.sh
@@ -96,22 +115,8 @@ elif [ "$mode" = --end-to-end ]; then
     stage "end-to-end tests" end_to_end bin -m "not long"
 elif [ "$mode" = --long ]; then
     export MOONRAFT_LONG_TESTS=1
-    scripts/build.sh && scripts/build.sh moonraft-sim && scripts/build-tests.sh || exit 1
-    stage "unit tests at full scale" scripts/test-unit.sh
-    stage "instructions and allocations" costs
-    stage ThreadSanitizer scripts/test-threads.sh
-    stage soak scripts/torture.sh soak
-    stage "availability beside etcd" scripts/torture.sh availability
-    stage simulation simulate 2000
-    stage "examples and the library's documents" scripts/test-examples.sh
-    stage "the library under faults" scripts/test-library.sh --faults 600
-    stage "the library under faults of etcd" library_under_faults_of_etcd
-    stage "upgrade from the previous release" scripts/test-upgrade.sh
-    stage "planted bugs" scripts/planted-bugs.py
-    stage "slow end-to-end tests" slow_end_to_end
-    # Only the debug build checks assertions and exclusive access to memory.
-    E2E_WORKERS="${E2E_WORKERS:-2}" stage "end-to-end tests of the debug build" \
-        end_to_end .build-debug/debug -m "not long and not release_speed"
+    stage "release build" scripts/build.sh
+    stage "${2:?name a stage}" long_stage "$2"
 else
     stage lint scripts/lint.sh
     stage documents python3 scripts/check-docs.py
@@ -129,5 +134,3 @@ else
     stage simulation simulate 200
     stage "end-to-end tests" end_to_end bin -m "not long"
 fi
-
-[ ${#failed[@]} -eq 0 ]

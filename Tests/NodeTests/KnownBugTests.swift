@@ -1,4 +1,4 @@
-// Data bugs that etcd had between log, backend and state. Numbers are issues of etcd; docs/internals/known-bugs.md lists them
+// Data bugs that etcd had between log, backend and state. Numbers are issues of etcd; docs/internals/etcd-data-bugs.md lists them
 // all.
 
 import Foundation

@@ -1,4 +1,4 @@
-"""Data bugs that etcd had, on three real members: each number below is an issue of etcd (docs/internals/known-bugs.md lists them all).
+"""Data bugs that etcd had, on three real members: each number below is an issue of etcd (docs/internals/etcd-data-bugs.md lists them all).
 
 Method: one cluster for the whole file, behind the faulty network of Tests/torture and, where there is a C compiler, on its
 faulty disks. Members are cut off, stopped, and told that their disk failed.
