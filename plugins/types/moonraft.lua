@@ -22,7 +22,7 @@
 ---@alias moonraft.kind "put"|"range"|"delete_range"|"compare"|"watch"|"lease_key"
 ---@alias moonraft.identity {user: string, roles: string[]?, expires: number?, cache: number?, session: string?, external: boolean?, bearer: boolean?}
 ---@alias moonraft.run {time: number, step: integer, cursor: string?, version: string?}
----@alias moonraft.job_run moonraft.run|{args: any, previous_version: string?, missed: {revision: integer, lease: integer}[]}
+---@alias moonraft.job_run moonraft.run|{args: any, previous_version: string?, missed: {revision: integer, lease: integer}?}
 ---@alias moonraft.read_options {tracked: boolean?, revision: integer?}
 ---@alias moonraft.range {key: string?, range_end: string?, prefix: string?, limit: integer?, keys_only: boolean?, tracked: boolean?, revision: integer?}
 ---@alias moonraft.condition {key: string?, range_end: string?, prefix: string?, exists: boolean?, value: string?, version: integer?, create_revision: integer?, mod_revision: integer?, lease: integer?, result: "="|"!="|">"|"<"|nil, max_keys: integer?, min_keys: integer?, oldest: string?, max_bytes: integer?, max_deleted: integer?, max_ttl: integer?}

@@ -4,7 +4,7 @@
 //   REVISION FIRST LAST
 //   …
 //
-// The store keeps no times, because its contents must be the same on all members. So each member notes once a second which
+// The replicated `RevisionTimes` lack revisions from before the cluster had that table. So each member notes once a second which
 // revision is the newest. FIRST and LAST are the times, in seconds since 1970, at which REVISION was noted first and last. A
 // revision was therefore written between LAST of the row before and FIRST of the first row that is not older.
 
