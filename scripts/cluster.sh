@@ -24,14 +24,17 @@ members="$("$server" config --members --config "$config")"
 # The running members, by process.
 declare -A names=()
 stop() {
-    trap - INT TERM EXIT
+    # A second Ctrl-C does not wait.
+    trap - INT TERM
     # A member that asked to hand over leadership needs its peers for a moment; all of them are told at once all the same.
     kill -TERM "${!names[@]}" 2>/dev/null || true
     wait
 }
 trap stop EXIT
-trap 'exit 130' INT
-trap 'exit 143' TERM
+# Ctrl-C also ends the running command, which begins the exit. A trap that exits would then cut `stop` short.
+signal_status=
+trap 'signal_status=130' INT
+trap 'signal_status=143' TERM
 
 endpoints=
 while read -r name urls; do
@@ -49,6 +52,7 @@ echo "Ctrl-C stops all members."
 status=0
 while ((${#names[@]})); do
     sleep 0.2
+    [ -z "$signal_status" ] || exit "$signal_status"
     for pid in "${!names[@]}"; do
         ! kill -0 "$pid" 2>/dev/null || continue
         code=0

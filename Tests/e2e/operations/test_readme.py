@@ -53,3 +53,26 @@ def test_the_cluster_script_reports_two_members_that_end_together_and_ctrl_c_sto
         os.killpg(tour.process.pid, signal.SIGINT)
         assert tour.process.wait(30) == 130
         assert not Path("/proc/%d" % survivor).exists()
+
+
+#: One member ends at once. The other takes a moment to stop, and then leaves a file.
+TWO_MEMBERS = """#!/bin/sh
+case "$*" in
+    config*) printf 'early url\\nslow url\\n' ;;
+    *early) until [ -e started ]; do sleep 0.05; done ;;
+    *slow) trap 'sleep 0.2; touch stopped; exit' TERM; touch started; while :; do sleep 0.05; done ;;
+esac
+"""
+
+
+@pytest.mark.parametrize("attempt", range(10))
+def test_ctrl_c_during_a_report_of_the_cluster_script_still_waits_for_the_members(tmp_path, attempt):
+    """The signal must arrive while the shell starts a command, which only some attempts achieve."""
+    server = tmp_path / "server"
+    server.write_text(TWO_MEMBERS)
+    server.chmod(0o755)
+    with subprocess.Popen([ROOT / "scripts/cluster.sh"], env={**os.environ, "SERVER": str(server), "DATA": str(tmp_path)},
+                          stdout=subprocess.PIPE, text=True, start_new_session=True) as script:
+        next(line for line in script.stdout if line.startswith("early ended"))
+        os.killpg(script.pid, signal.SIGINT)
+        assert script.wait(30) == 130 and (tmp_path / "stopped").exists()
