@@ -7,9 +7,9 @@ cd "$(dirname "$0")/.."
 commit=0c48a880cdfe7af3bc950f8dc5965bedabe7e9ad
 previous="$PWD/.build-previous/$commit"
 
-if [ ! -x "$previous/bin/moonraft" ]; then
+if [ ! -x "$previous/bin/moonctl" ]; then
     mkdir -p "$previous"
     git archive "$commit" | tar --extract --directory "$previous"
-    "$previous/scripts/build.sh"
+    "$previous/scripts/build.sh" moonraft moonctl
 fi
 MOONRAFT_PREVIOUS="$previous" exec Tests/e2e/run.sh test_versions.py "$@"

@@ -1,7 +1,8 @@
 """A cluster of the previous release takes this one, one member at a time, as UPGRADING.md says.
 
 Method: the production profile runs on a real build of the previous release, with its own plugins and moonctl. A client
-writes all the time. MOONRAFT_PREVIOUS names that build; `make test-upgrade` makes it.
+writes all the time, the members keep an encrypted archive, and their audit records wait for a receiver that is down.
+MOONRAFT_PREVIOUS names that build; `make test-upgrade` makes it.
 """
 
 import itertools
@@ -15,41 +16,51 @@ import grpc
 import pytest
 
 from accounts import BOTH, add_user
+from archives import age_key, archived_keys, await_revision
 from gateway import ask
 from harness import NOT_APPLICABLE, SERVER_BINARY, eventually, refused, run
-from production import Production, Release
+from production import BINDINGS, Production, Release
+from receivers import Webhook
 from shop import ctl, write_plugin
 
 PREVIOUS = Path(os.environ.get("MOONRAFT_PREVIOUS", "none"))
 
-pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(360)]
 
 
 @pytest.fixture
-def production(tmp_path):
+def log_store():
+    with Webhook() as receiver:
+        receiver.close()
+        yield receiver
+
+
+@pytest.fixture
+def production(tmp_path, log_store):
     if not (PREVIOUS / "bin/moonraft").exists():
         pytest.skip(NOT_APPLICABLE + "needs a build of the previous release; run `make test-upgrade`")
     release = Release(PREVIOUS / "bin/moonraft", PREVIOUS / "bin/moonctl", PREVIOUS / "plugins")
     assert run([release.server, "version"]).stdout != run([SERVER_BINARY, "version"]).stdout
-    with Production(tmp_path, release=release) as made:
-        with made.start().members[0].client() as root:
+    flags = ["--backup.folder", str(tmp_path / "archive"), "--backup.recipients", age_key(tmp_path / "key")]
+    bindings = BINDINGS.replace('name = "audit-log"', 'name = "audit-log"\nconfig.url = "%s"' % log_store.url)
+    with Production(tmp_path, flags, release) as made:
+        with made.start(bindings).members[0].client() as root:
             add_user(root, "ann", (BOTH, b"/shop/", b"/shop0"))
+            await_revision(root.put(b"/shop/first").header.revision, tmp_path / "archive")
         yield made
 
 
-class Writer(threading.Thread):
-    """Puts new keys through each member in turn, and remembers the revisions that it was told."""
+class Writer:
+    """Inside `with`, it puts new keys through each member in turn, and remembers the revisions that it was told."""
 
     def __init__(self, members):
-        super().__init__(daemon=True)
-        self.members, self.acknowledged, self.is_stopping = members, {}, False
+        self.members, self.acknowledged, self.numbers = members, {}, itertools.count()
 
-    def run(self):
-        numbers = itertools.count()
+    def write(self):
         for member in itertools.takewhile(lambda _: not self.is_stopping, itertools.cycle(self.members)):
             try:
                 with member.client("ann") as client:
-                    for key in (b"/shop/load/%d" % number for number in itertools.islice(numbers, 20)):
+                    for key in (b"/shop/load/%d" % number for number in itertools.islice(self.numbers, 20)):
                         self.acknowledged[key] = client.put(key, key * 10).header.revision
             except grpc.RpcError:
                 continue
@@ -59,12 +70,13 @@ class Writer(threading.Thread):
         eventually(lambda: len(self.acknowledged) > count + 100, 30)
 
     def __enter__(self):
-        self.start()
+        self.is_stopping, self.thread = False, threading.Thread(target=self.write, daemon=True)
+        self.thread.start()
         return self
 
     def __exit__(self, *_):
         self.is_stopping = True
-        self.join()
+        self.thread.join()
 
 
 HOLD = {"MOONRAFT_CLUSTER_MAX_FEATURE_LEVEL": "0.6"}
@@ -97,7 +109,30 @@ def check(production, writer):
     assert len(hashes) == 1
 
 
-def test_a_rolling_upgrade_loses_nothing_and_then_has_the_new_features(production):
+def check_audit(log_store, writer):
+    """The receiver returns, and gets a record of every acknowledged write."""
+    def missing():
+        operations = (op for event in list(log_store.events) for op in event["data"].get("ops", []))
+        return {key.decode() for key in writer.acknowledged} - {op["key"] for op in operations}
+
+    assert missing(), "no record has waited"
+    log_store.open()
+    eventually(lambda: not missing(), 60, 0.5)
+    log_store.close()
+
+
+def check_archive(production, writer, program):
+    """The program verifies the whole archive. Its oldest and its newest write can be restored, each with what preceded it."""
+    archive = (production.directory / "archive", "--identity", production.directory / "key")
+    revisions = sorted(writer.acknowledged.values())
+    await_revision(revisions[-1], archive[0])
+    run([program, "backup", "verify", "--all", *archive], timeout=120)
+    for point in (revisions[0], revisions[-1]):
+        restored = archived_keys("r%d" % point, *archive)
+        assert {key: key * 10 for key, revision in writer.acknowledged.items() if revision <= point}.items() <= restored.items()
+
+
+def test_a_rolling_upgrade_loses_nothing_and_then_has_the_new_features(production, log_store):
     first, second, last = production.members
     with last.client() as root, Writer(production.members) as writer:
         lease = root.grant(600).ID
@@ -121,6 +156,8 @@ def test_a_rolling_upgrade_loses_nothing_and_then_has_the_new_features(productio
         eventually(lambda: not any(map(can_go_back, production.members)), 20)
         writer.wait_for_more()
     check(production, writer)
+    check_audit(log_store, writer)
+    check_archive(production, writer, SERVER_BINARY)
 
     for command in ("activate", "rollback"):
         ctl(last, "plugin", command)
@@ -135,19 +172,31 @@ def test_a_rolling_upgrade_loses_nothing_and_then_has_the_new_features(productio
         run([SERVER_BINARY, "audit", "verify", member.data / "sinks/audit/audit.jsonl"])
 
 
-def test_a_held_upgrade_is_rolled_back_by_a_rolling_restart(production):
+def test_a_held_upgrade_is_rolled_back_by_a_rolling_restart(production, log_store):
     """The steps are those of "Upgrade" in docs/operating/cluster.md. The variable stays for the way back."""
-    with Writer(production.members) as writer:
-        for binary in (SERVER_BINARY, production.release.server, SERVER_BINARY):
-            for member in production.members:
-                writer.wait_for_more()
-                restart(member, binary, HOLD)
-        writer.wait_for_more()
-        assert all(map(can_go_back, production.members))
+    writer = Writer(production.members)
+
+    def roll(binary, variables):
         for member in production.members:
-            restart(member, SERVER_BINARY)
+            writer.wait_for_more()
+            restart(member, binary, variables)
+        writer.wait_for_more()
+
+    with writer:
+        roll(SERVER_BINARY, HOLD)
+        assert all(map(can_go_back, production.members))
+        roll(production.release.server, HOLD)
+    check(production, writer)
+    check_audit(log_store, writer)
+    check_archive(production, writer, production.release.server)
+
+    with writer:
+        roll(SERVER_BINARY, HOLD)
+        roll(SERVER_BINARY, None)
         eventually(lambda: not any(map(can_go_back, production.members)), 20)
     check(production, writer)
+    check_audit(log_store, writer)
+    check_archive(production, writer, SERVER_BINARY)
 
 
 def test_the_previous_release_is_rejected_after_the_point_of_no_return(production):
