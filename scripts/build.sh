@@ -51,6 +51,8 @@ fi
 
 scripts/swift-build.sh --configuration release --static-swift-stdlib --scratch-path "$scratch" "${flags[@]}"
 for program in "${programs[@]}"; do
-    # A new file replaces the old one, so a running member keeps the file from which it started.
-    cp --remove-destination "$scratch/release/$program" bin/
+    # A new file replaces the old one, so a running member keeps the file from which it started. The rename is
+    # atomic, so a test that runs beside this build never starts half a program.
+    cp "$scratch/release/$program" "bin/.$program.$$"
+    mv "bin/.$program.$$" "bin/$program"
 done
