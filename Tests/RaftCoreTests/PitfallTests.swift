@@ -2,9 +2,8 @@ import MoonraftBase
 import MoonraftRaftCore
 import Testing
 
-/// One test for each known way to get Raft wrong, in the order of a list made from published bug reports
-/// (docs/reference/consistency.md). The names begin with the number in that list. Scenario commands drive the members, and
-/// the tests read their state directly.
+/// One test for each known way to get Raft wrong, from published bug reports. Documents refer to the tests by the
+/// numbers in their names. Scenario commands drive the members, and the tests read their state directly.
 @Suite struct PitfallTests {
     /// A cluster whose member 1 leads term 2, with entry 2 applied everywhere.
     private func cluster(_ options: String = "voters=1,2,3") throws -> Scenario {
