@@ -18,7 +18,7 @@ struct PluginRun: ClientCommand {
 
             EXAMPLES:
               # Build an index again
-              moonctl plugin run by-city/rebuild
+              moonctl plugin run by-city/build
 
               # With arguments, and without waiting
               moonctl plugin run users/migrate '{"to": 2}' --no-wait
