@@ -26,7 +26,7 @@ image:
 	scripts/install-deps.sh
 	scripts/image.sh
 
-# Everything that a release publishes, in dist/ (RELEASING.md): make release KEY=FINGERPRINT [REHEARSE=1]
+# Everything that a release publishes, in dist/ (RELEASING.md): make release KEY=FINGERPRINT, or make release REHEARSE=1
 release:
 	scripts/release.sh $(if $(filter-out 0,$(REHEARSE)),--rehearse) $(KEY)
 

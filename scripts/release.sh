@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # Makes everything that a release publishes, in dist/ (RELEASING.md).
 #
-#   release.sh KEY              signs the checksums with this key of GnuPG
-#   release.sh --rehearse KEY   does the same for a commit that is no release: it only reports what would stop one
+#   release.sh KEY                signs the checksums with this key of GnuPG
+#   release.sh --rehearse [KEY]   does the same for a commit that is no release: it only reports what would stop one.
+#                                 Without KEY, it signs with a temporary key
 #
 # With MOONRAFT_NO_BUILD=1, a rehearsal packs the last full build (build.sh --full).
 set -euo pipefail
@@ -10,7 +11,8 @@ cd "$(dirname "$0")/.."
 
 is_rehearsal=""
 if [ "${1:-}" = --rehearse ]; then is_rehearsal=yes && shift; fi
-key="${1:?name the key that signs: make release KEY=FINGERPRINT}"
+key="${1:-}"
+[ -n "$key$is_rehearsal" ] || { echo "name the key that signs: make release KEY=FINGERPRINT" >&2; exit 1; }
 version="$(sed -n 's/^#define MOONRAFT_VERSION "\(.*\)"$/\1/p' Sources/System/CSupport/include/csupport.h)"
 
 # ---- what must hold before the long build ----
@@ -39,6 +41,13 @@ fi
 
 scripts/install-deps.sh
 scripts/install-deps.sh gnupg lintian python3-venv
+if [ -z "$key" ]; then
+    key=rehearsal@example.org
+    GNUPGHOME="$(mktemp --directory)"
+    export GNUPGHOME
+    trap 'gpgconf --kill all; rm -rf "$GNUPGHOME"' EXIT
+    gpg --batch --quiet --passphrase "" --quick-generate-key "Moonraft Rehearsal <$key>" ed25519
+fi
 keys="$(gpg --list-secret-keys --with-colons -- "$key")"
 if [ "$(grep -c '^sec:' <<<"$keys")" -ne 1 ]; then
     echo "$key names several keys; use the fingerprint" >&2

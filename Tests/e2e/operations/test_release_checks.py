@@ -119,6 +119,11 @@ def test_a_mistake_stops_a_release_and_a_rehearsal_only_reports_it(repository, m
     assert rehearsal == release + "the build begins\n"
 
 
+def test_only_a_rehearsal_needs_no_key(repository):
+    assert "name the key that signs" in repository.shell("scripts/release.sh", check=False).stdout
+    assert repository.shell("scripts/release.sh --rehearse", check=False).stdout == "the build begins\n"
+
+
 def test_the_image_and_the_chart_are_pushed_before_the_release_is_announced_with_its_own_changes(repository):
     repository.sign_files()
     notes = repository.shell("scripts/publish.sh").stdout
