@@ -87,7 +87,8 @@ package struct ClusterPlan: Sendable {
         # Records who has changed what, and who was denied: moonctl audit
         [[plugin]]
         name = "audit-log"
-        match.stages = ["completed"]
+        # A write is rejected if its record cannot be written. Without this line, a crash can lose records.
+        failure.audit = "closed"
         config.rules = [
           { level = "keys", denied = true },
           { level = "none", rpcs = ["range", "watch", "status", "lease_keep_alive"] },

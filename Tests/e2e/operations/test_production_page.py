@@ -49,6 +49,12 @@ def test_the_application_has_only_its_prefix_and_is_audited(machines):
     eventually(lambda: "/app/a" in machines.shell("moonctl audit --by app").stdout)
 
 
+def test_a_write_is_in_the_audit_file_before_it_is_acknowledged_so_a_crash_cannot_lose_its_record(machines):
+    machines.shell("moonctl put /recorded 1")
+    lines = [line for number in (1, 2, 3) for file in machines.root(number).rglob("audit.jsonl") for line in file.read_text().splitlines()]
+    assert any('"/recorded"' in line and '"stage":"decided"' in line for line in lines)
+
+
 @pytest.mark.parametrize("pair, is_accepted", [("users/app/client", True), ("n1/server", False), ("n1/peer", False), ("", False)])
 def test_only_the_certificate_of_a_user_opens_the_client_port(machines, pair, is_accepted):
     flags = pair and f"--cert production/{pair}.crt --key production/{pair}.key"
