@@ -90,9 +90,11 @@ def test_faulty_disks_and_clocks(tmp_path, binary):
     assert not violations, "\n".join(violations[:judge.SHOWN])
 
 
+@pytest.mark.moonraft
 @pytest.mark.timeout(120)
 @pytest.mark.long
 def test_writes_are_accepted_soon_after_the_leader_was_killed(tmp_path, binary):
+    """etcd waits for the election timeout."""
     times = failover.failover(tmp_path, trials=5)
     print("\nelection timeouts of %d ms: %s" % (ELECTION, " ".join("%.2f" % t for t in times)))
     # Five trials show no distribution; a busy machine may delay some of them.
