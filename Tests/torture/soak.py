@@ -55,11 +55,11 @@ TOLERATED = {"memory": 1 * MiB, "files": 4, "threads": 1, "data directory": 3 * 
 def usage(member):
     process = Path("/proc/%d" % member.process.pid)
     size = 0
-    for file in member.data.rglob("*"):
-        try:
-            size += file.stat().st_blocks * 512
-        except FileNotFoundError:
-            pass
+    # Files and directories disappear meanwhile. Unlike `Path.rglob`, `os.walk` skips such a directory.
+    for directory, directories, files in os.walk(member.data):
+        for name in directories + files:
+            with contextlib.suppress(FileNotFoundError):
+                size += os.stat(os.path.join(directory, name)).st_blocks * 512
     return {"memory": member.anonymous_bytes(), "files": len(os.listdir(process / "fd")),
             "threads": len(os.listdir(process / "task")), "data directory": size}
 
