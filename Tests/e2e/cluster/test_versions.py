@@ -1,6 +1,6 @@
 """A cluster of the previous release takes this one, one member at a time, as UPGRADING.md says.
 
-Method: the production profile runs on a real build of the previous release, with its own plugins and moonctl. A client
+Method: the production profile runs on a real build of the previous release, with its own plugins. A client
 writes all the time, the members keep an encrypted archive, and their audit records wait for a receiver that is down.
 MOONRAFT_PREVIOUS names that build; `make test-upgrade` makes it.
 """
