@@ -21,7 +21,7 @@ else
     flags=(-debug-info-format none)
     export MOONRAFT_QUICK_BUILD=1
     [ -d "$scratch" ] ||
-        echo "The first build takes about 13 minutes on two cores, and 7 more with moonctl. Later builds compile only what has changed."
+        echo "The first build takes about 18 minutes on two cores, and 9 more with moonctl. Later builds compile only what has changed."
 fi
 case "$*" in
     "" | "moonraft moonctl") programs=(moonraft moonctl) flags+=(--target MoonraftPrograms) ;;
