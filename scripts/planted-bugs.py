@@ -94,8 +94,10 @@ def copy_sources(changed):
 
 
 def build():
-    command = ["swift", "build", "--package-path", str(COPY), "--scratch-path", str(BUILD), "--configuration", "release",
-               "--product", "moonraft-sim"]
+    """A quick build, as `make sim` makes it."""
+    os.environ["MOONRAFT_QUICK_BUILD"] = "1"
+    command = [ROOT / "scripts/swift-build.sh", "--package-path", COPY, "--scratch-path", BUILD, "--configuration", "release",
+               "-debug-info-format", "none", "--product", "moonraft-sim"]
     subprocess.run(command, check=True)
     shown = subprocess.run([*command, "--show-bin-path"], check=True, capture_output=True, text=True)
     return shown.stdout.strip() + "/moonraft-sim"
