@@ -2,6 +2,9 @@ import MoonraftRPC
 import NIOCore
 
 /// Who has last granted or renewed each lease on one event loop. The replicated state has no addresses.
+///
+/// The uses are kept in two generations, so ended leases are forgotten without a search. The earlier one is dropped
+/// when all its leases have had time to expire, or when the recent one is full.
 struct LeaseUses: Sendable {
     struct Use: Sendable {
         let peer: PeerAddress
@@ -9,16 +12,34 @@ struct LeaseUses: Sendable {
         let time: NIODeadline
     }
 
-    /// A full generation replaces the one before it, so ended leases are forgotten without a search.
-    private static let maxLeasesPerGeneration = 12_000
-
-    private var recent: [Int64: Use] = [:]
-    private var earlier: [Int64: Use] = [:]
-
-    subscript(lease: Int64) -> Use? { recent[lease] ?? earlier[lease] }
-
-    mutating func note(_ lease: Int64, by call: ServerCall) {
-        if recent.count >= Self.maxLeasesPerGeneration { earlier = exchange(&recent, with: [:]) }
-        recent[lease] = Use(peer: call.peer, user: call.client.user, time: call.loop.now)
+    private struct Generation {
+        var uses: [Int64: Use] = [:]
+        /// From then on, each of its leases has expired or has a later use.
+        var expiry = NIODeadline.distantPast
     }
+
+    static let maxLeasesPerGeneration = 12_000
+    /// A client chooses the TTL, and nanoseconds could not express every choice.
+    private static let maxTTLSeconds: Int64 = 365 * 24 * 3600
+    /// Leases do not expire while there is no leader.
+    private static let electionAllowance = TimeAmount.minutes(1)
+
+    private var recent = Generation()
+    private var earlier = Generation()
+
+    subscript(lease: Int64) -> Use? { recent.uses[lease] ?? earlier.uses[lease] }
+
+    mutating func note(_ lease: Int64, ttlSeconds: Int64, _ use: Use) {
+        if recent.uses.count >= Self.maxLeasesPerGeneration || earlier.expiry < use.time {
+            earlier = exchange(&recent, with: Generation())
+        }
+        recent.uses[lease] = use
+        // A new leader may grant the whole TTL once more.
+        let lifetime = .seconds(2 * min(max(ttlSeconds, 0), Self.maxTTLSeconds)) + Self.electionAllowance
+        recent.expiry = max(recent.expiry, use.time + lifetime)
+    }
+}
+
+extension LeaseUses.Use {
+    init(_ call: ServerCall) { self.init(peer: call.peer, user: call.client.user, time: call.loop.now) }
 }

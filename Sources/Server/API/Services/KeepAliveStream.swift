@@ -70,7 +70,7 @@ final class KeepAliveStream: CallHandler {
         outstanding -= 1
         switch response {
         case .success(let seconds):
-            if seconds != nil { context.leaseUses.note(id, by: call) }
+            if let seconds { context.leaseUses.note(id, ttlSeconds: seconds, LeaseUses.Use(call)) }
             // An unknown lease gets TTL 0, not an error.
             var message = ByteWriter(capacity: 64)
             context.header.append(

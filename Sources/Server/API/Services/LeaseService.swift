@@ -21,7 +21,7 @@ final class LeaseService {
         request.admit(.leaseGrant, message) { request, _ in
             request.trail?.name(lease: id)
             // An id that the client has chosen may be that of somebody else's lease.
-            if wanted == 0 { request.context.leaseUses.note(id, by: request.call) }
+            if wanted == 0 { request.context.leaseUses.note(id, ttlSeconds: ttl, LeaseUses.Use(request.call)) }
             request.propose(Command.leaseGrant(id: id, ttlSeconds: ttl, caller: request.caller))
         }
     }
