@@ -19,6 +19,7 @@ final class ChangeShipper {
     private static let chunkBytes = 1 << 20
     /// How often a member looks whether it is its turn.
     private static let maxPause = Duration.milliseconds(500)
+    private static let pool = CachedThreadPool(name: "backup-merge")
 
     private let context: ArchiveContext
     private let wakeBases: () -> Void
@@ -53,9 +54,7 @@ final class ChangeShipper {
     ///   - runInBackground: starts work for which the next changes must not wait.
     init(
         _ context: ArchiveContext, wakeBases: @escaping () -> Void,
-        runInBackground: @escaping (@escaping @Sendable () -> Void) -> Void = { work in
-            OwnedThread(name: "backup-io") { work() }.detach()
-        }
+        runInBackground: @escaping (@escaping @Sendable () -> Void) -> Void = { pool.submit($0) }
     ) {
         self.context = context
         self.runInBackground = runInBackground
