@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the fuzzers and runs one after the other (Tests/fuzz/README.md).
+# Builds the fuzzers and runs them, one for each core at a time (Tests/fuzz/README.md).
 #
 #     scripts/fuzz.sh [--skip-build] [SECONDS [FUZZER...]]
 set -euo pipefail
@@ -33,10 +33,9 @@ run_for_cpu_time() {
     wait $process
 }
 
-status=0
-for name in ${fuzzers:-$(.build-fuzz/moonraft-fuzz)}; do
+fuzz() {
+    local name="$1" log=".build-fuzz/$1.log"
     mkdir -p ".build-fuzz/corpus/$name" .build-fuzz/finds
-    log=".build-fuzz/$name.log"
     # The limit is CPU time, so a busy machine does not shorten the run. libFuzzer ends in good order at SIGUSR1.
     if { time run_for_cpu_time .build-fuzz/moonraft-fuzz "$name" ".build-fuzz/corpus/$name/" -timeout=30 \
         -dict=Tests/fuzz/extremes.dict -print_funcs=0 -artifact_prefix=".build-fuzz/finds/$name-"; } > "$log" 2>&1; then
@@ -44,7 +43,10 @@ for name in ${fuzzers:-$(.build-fuzz/moonraft-fuzz)}; do
     else
         echo "$name: FAILED, see $log"
         grep -E 'Fatal error|Precondition|runtime error|^SUMMARY|rejects seed|Test unit written' "$log" || true
-        status=1
+        return 1
     fi
-done
-exit $status
+}
+
+export seconds
+export -f fuzz run_for_cpu_time
+printf '%s\n' ${fuzzers:-$(.build-fuzz/moonraft-fuzz)} | xargs --max-procs "$(nproc)" --max-args 1 bash -c 'fuzz "$1"' -

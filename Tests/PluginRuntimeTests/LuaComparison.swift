@@ -5,6 +5,8 @@ import CMoonraftLua
 import CMoonraftPlainLua
 import Glibc
 
+@testable import MoonraftPluginRuntime
+
 final class LuaComparison {
     /// Reports the results of every function that the sandbox implements itself. Messages of errors may differ.
     private static let script = #"""
@@ -96,12 +98,7 @@ final class SandboxProbe {
         var numbers: [Int] = []
     }
 
-    private static let natives = [
-        "json": ["encode", "decode", "shape", "schema", "set"], "yaml": ["encode", "decode", "decode_all"],
-        "protobuf": ["decode", "get", "list"], "kubernetes": ["object"], "regex": ["compile"],
-        ":regex": ["test", "match", "find", "gsub"], "base64": ["encode", "decode"], "hex": ["encode", "decode"],
-        "glob": ["match"], "prefix": ["of"],
-    ].flatMap { module, names in names.map { (module, $0) } }
+    private static let natives = HostFunction.allCases.map(\.definition).filter(\.isNative).map { ($0.module, $0.name) }
     private static let budget = moonraft_budget(instructions: 50_000, nanoseconds: 60_000_000_000)
 
     private let source: [UInt8]
