@@ -1,7 +1,8 @@
 """Runs the production profile under a mix of everything that repeats in a long life, and fails if a member keeps growing.
 
 Logins, new TLS connections, watches, leases, reloads, activations of plugins, backups and traces come far more often than in
-production. Everything with a bound has a small one, so that the members reach their steady state in the first third.
+production. Everything with a setting for its bound has a small one, so that the members reach their steady state in the first
+third. Only doctor's time series fill for an hour, by some hundred KiB in ten minutes.
 """
 
 import argparse
@@ -26,6 +27,7 @@ import grpc
 from accounts import add_user
 from archives import age_key, await_revision, backup
 from collectors import GRPCCollector
+from faultfs import compiled
 from harness import ROOT, prefix_end
 from production import BINDINGS, Production
 
@@ -48,8 +50,21 @@ RECENT_LOG_BYTES = 4096
 MAX_FAILED_ROUNDS = 100
 ARCHIVE_WARNINGS = ("has a gap", "objects have disappeared", "backups of other data")
 MiB = 1 << 20
-#: How much more a member may use in the last third of the run than in the middle one.
-TOLERATED = {"memory": 1 * MiB, "files": 4, "threads": 1, "data directory": 3 * MiB}
+#: How much more a member may use in the last third of the run than in the middle one. A leak shows in the heap. Resident
+#: memory also has the free space of glibc's arenas, which drifts by up to 2 MiB between two thirds.
+TOLERATED = {"heap in use": 1 * MiB, "resident memory": 3 * MiB, "files": 4, "threads": 1, "data directory": 3 * MiB}
+
+
+def measure_heaps(production):
+    """Makes each member report the size of its heap, from its start on."""
+    library = compiled("heapuse.c", "heapuse.so", "-shared", "-fPIC")
+    assert library, "the soak needs a C compiler"
+    for member in production.members:
+        member.env.update(LD_PRELOAD=str(library), HEAPUSE_FILE=str(production.directory / (member.name + ".heap")))
+
+
+def heap_bytes(member):
+    return int.from_bytes(Path(member.env["HEAPUSE_FILE"]).read_bytes(), sys.byteorder)
 
 
 def usage(member):
@@ -60,8 +75,8 @@ def usage(member):
         for name in directories + files:
             with contextlib.suppress(FileNotFoundError):
                 size += os.stat(os.path.join(directory, name)).st_blocks * 512
-    return {"memory": member.anonymous_bytes(), "files": len(os.listdir(process / "fd")),
-            "threads": len(os.listdir(process / "task")), "data directory": size}
+    return {"heap in use": heap_bytes(member), "resident memory": member.anonymous_bytes(),
+            "files": len(os.listdir(process / "fd")), "threads": len(os.listdir(process / "task")), "data directory": size}
 
 
 def growth(samples):
@@ -247,6 +262,7 @@ def main():
                  "--backup.folder", str(archive), "--backup.recipients", age_key(key),
                  "--distributed-tracing-address", collector.address]
         with Production(directory, flags) as production:
+            measure_heaps(production)
             samples, failures = soak(production.start(), options.seconds)
             problems = check_archive(production, archive, key)
     print("spans:", collector.span_count)
