@@ -83,17 +83,25 @@ costs() {
     scripts/install-deps.sh valgrind perl binutils && PYTHONDONTWRITEBYTECODE=1 Benchmarks/costs.py bin/moonraft
 }
 
-long_stage() {
+# A long stage tests the full build, because a release contains that one. It builds only what it runs.
+build_for_long_stage() {
     case "$1" in
-        unit | examples | library* | debug-end-to-end) scripts/build-tests.sh || return ;;
+        threads | planted-bugs) ;;
+        unit | debug-end-to-end) scripts/build-tests.sh ;;
+        library*) scripts/build-tests.sh && scripts/build.sh --full ;;
+        simulation) scripts/build.sh --full moonraft-sim ;;
+        *) scripts/build.sh --full ;;
     esac
+}
+
+long_stage() {
     case "$1" in
         unit) scripts/test-unit.sh ;;
         costs) costs ;;
         threads) scripts/test-threads.sh ;;
         short-soak) scripts/torture.sh soak ;;
         availability) scripts/torture.sh availability ;;
-        simulation) scripts/build.sh moonraft-sim && simulate 2000 ;;
+        simulation) simulate 2000 ;;
         examples) scripts/test-examples.sh ;;
         library) scripts/test-library.sh --faults 600 ;;
         library-on-etcd) library_under_faults_of_etcd ;;
@@ -115,8 +123,8 @@ elif [ "$mode" = --end-to-end ]; then
     stage "end-to-end tests" end_to_end bin -m "not long"
 elif [ "$mode" = --long ]; then
     export MOONRAFT_LONG_TESTS=1
-    stage "release build" scripts/build.sh
-    stage "${2:?name a stage}" long_stage "$2"
+    stage build build_for_long_stage "${2:?name a stage}"
+    stage "$2" long_stage "$2"
 else
     stage lint scripts/lint.sh
     stage documents python3 scripts/check-docs.py
