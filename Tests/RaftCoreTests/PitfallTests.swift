@@ -442,6 +442,21 @@ import Testing
         #expect(scenario[2].core.role == .leader)
     }
 
+    @Test func p13_aCandidateAlsoLearnsItFromALearnerWithAnOlderTerm() throws {
+        var scenario = try cluster("voters=1,2 learners=3")
+        try scenario.play("change 1 remove=1\nready 1\npersist 1\ndeliver 2\nready 2\npersist 2\nready 2\ndeliver 1")
+        // The learner also has a longer log, so it grants no pre-vote.
+        try scenario.play("propose 1 a\ncut 2\nquietly\nheal\ncut 1")
+        try scenario.play("inject 1->2 term=5 newerterm\nquietly")
+        #expect(scenario[2].core.commitIndex == 2 && scenario[3].core.commitIndex == 3)
+        #expect(scenario[2].core.term > scenario[3].core.term)
+        #expect(scenario[2].core.lastIndex < scenario[3].core.lastIndex)
+
+        try scenario.play("tick 3 20\ntick 2 20\nquietly")
+
+        #expect(scenario[2].core.role == .leader)
+    }
+
     @Test func p14_learnerRespondsToVotesAndNeverCampaigns() throws {
         var scenario = try cluster("voters=1,2,3 learners=4")
         try scenario.play("tick 4 100\ncampaign 4")

@@ -116,7 +116,7 @@ extension RaftCore {
     ///
     /// If this commits a membership change, the current election depends on the wrong members. The election ends,
     /// and a new one starts as soon as the change is applied.
-    private mutating func learnCommitted(_ point: Message.CommitPoint) {
+    mutating func learnCommitted(_ point: Message.CommitPoint) {
         guard role != .leader, point.index > commitIndex,
             log.term(at: point.index) == point.term
         else { return }

@@ -178,6 +178,9 @@ package struct RaftCore: Sendable {
         if message.term > term {
             guard acceptHigherTerm(message) else { return }
         } else if message.term < term {
+            // A commit point holds in every term. A learner that has missed an election may be the only member that knows
+            // it, and a pre-vote does not raise the learner's term.
+            if case .voteResponse(let response) = message.body { learnCommitted(response.known) }
             return respondToLowerTerm(message)
         }
         let from = message.from
