@@ -14,6 +14,17 @@ struct DeathNotices {
         }
     }
 
+    /// Spreads a false report. Among five members, the leader sometimes keeps one follower and loses the others. They elect at
+    /// once, so these two still serve in the old term while the majority commits in a new one.
+    func suspect(_ leader: SimulatedMember) {
+        let followers = simulation.members.filter { $0 !== leader && $0.isRunning }
+        if simulation.mistake == nil, followers.count >= 4, simulation.faultRandom.chance(500) {
+            let minority = [leader.address, simulation.faultRandom.pick(followers).address]
+            simulation.partition(by: minority.contains)
+        }
+        spread(about: leader)
+    }
+
     func deliver(about peer: MemberID, to id: MemberID) {
         guard let member = simulation.member(id), let process = member.process else { return }
         if process.replica.leader == peer {

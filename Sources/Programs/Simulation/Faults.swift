@@ -41,10 +41,10 @@ extension Simulation {
             crash(running.filter { _ in isAll || faultRandom.chance(500) })
         case .pause: pause(faultRandom.pick(running))
         case .pauseLeader: if let leader { pause(leader) }
-        case .partition: partition()
+        case .partition: partition { _ in faultRandom.chance(500) }
         case .oneWay: cut([(faultRandom.pick(addresses), faultRandom.pick(addresses))])
         case .isolateLeader: if let leader { isolate(leader) }
-        case .suspectLeader: if let leader { DeathNotices(simulation: self).spread(about: leader) }
+        case .suspectLeader: if let leader { DeathNotices(simulation: self).suspect(leader) }
         case .swizzle: swizzle()
         case .transferLeadership: transfer()
         case .breakTransfers:
@@ -194,8 +194,8 @@ extension Simulation {
         schedule(.endFault(.heal(routes)), after: faultDuration())
     }
 
-    private func partition() {
-        let side = addresses.map { _ in faultRandom.chance(500) }
+    func partition(by isOnOneSide: (Address) -> Bool) {
+        let side = addresses.map(isOnOneSide)
         var routes: [(Address, Address)] = []
         for (from, fromSide) in zip(addresses, side) {
             for (to, toSide) in zip(addresses, side) where fromSide != toSide {
