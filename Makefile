@@ -1,20 +1,33 @@
 # Everything a developer or an operator types. The work is done by scripts/, so that each can be read and run alone.
 
-.PHONY: run cluster build package image release publish site check-workflows check-library check test test-long test-candidate test-upgrade test-parity test-clients test-programs test-kubernetes torture soak failover availability fuzz sim sim-long sim-mutations lint format bench proto docs screenshots clean
+.PHONY: run cluster moonctl build package image release publish site check-workflows check-library check test test-release test-long test-candidate test-upgrade test-parity test-clients test-programs test-kubernetes torture soak failover availability fuzz sim sim-long sim-mutations lint format bench proto docs screenshots clean
 
+# One member, or three, from the debug build. If `make build` has been run on the same sources, they use its programs.
 run:
-	scripts/install-deps.sh
-	scripts/build.sh moonraft
+	@echo "Building the server, and starting one member. On two cores, the first build takes 3 to 8 minutes."
+	@scripts/check-ports.sh config/moonraft.toml $(ARGS)
+	@scripts/install-deps.sh
+	@scripts/build.sh --quick moonraft
 	exec bin/moonraft --config config/moonraft.toml $(ARGS)
 
 cluster:
-	scripts/install-deps.sh
-	scripts/build.sh
+	@echo "Building the server and moonctl, and starting three members. On two cores, the first build takes 4 to 11 minutes."
+	@scripts/check-ports.sh "$${CONFIG:-config/cluster.toml}" $(ARGS)
+	@scripts/install-deps.sh
+	@scripts/build.sh --quick
 	exec scripts/cluster.sh $(ARGS)
 
+# The client, for a member that `make run` has started.
+moonctl:
+	@echo "Building bin/moonctl. On two cores, this takes 1 to 3 minutes after make run."
+	@scripts/install-deps.sh
+	@scripts/build.sh --quick moonctl
+
+# The optimised programs, in bin/.
 build:
-	scripts/install-deps.sh
-	scripts/build.sh
+	@echo "Building the optimised server and moonctl. On two cores, the first build takes 12 to 30 minutes."
+	@scripts/install-deps.sh
+	@scripts/build.sh
 
 # A Debian package, an archive and their symbols, in dist/ (docs/getting-started/installation.md).
 package:
@@ -45,13 +58,22 @@ check-library:
 
 # Lint and unit tests. With SUITE, only the tests that match, and the lint of the changed files: make check SUITE=LeaseTests
 check:
-	scripts/install-deps.sh
-	scripts/test.sh --check "$$SUITE"
+	@echo "Running the lint and the unit tests. On two cores, the first run takes 10 to 20 minutes with its build."
+	@scripts/install-deps.sh --smoke
+	@scripts/test.sh --check "$$SUITE"
 
 test:
-	scripts/install-deps.sh
-	scripts/install-deps.sh --test
-	scripts/test.sh
+	@echo "Making the debug build, and running the lint, the unit tests, the tests of the plugins and of the library, a few"
+	@echo "simulations and the smoke tests with real clients. On two cores, the first run takes 15 to 30 minutes."
+	@scripts/install-deps.sh --smoke
+	@scripts/test.sh
+
+test-release:
+	@echo "Making the optimised build, and running the tests of the Helm chart, 200 simulations and all end-to-end tests."
+	@echo "They need Chromium and PostgreSQL, among others. On two cores, the first run takes 25 to 50 minutes."
+	@scripts/install-deps.sh
+	@scripts/install-deps.sh --test
+	@scripts/test.sh --release
 
 # Slow variations, ThreadSanitizer, the planted bugs, and the end-to-end tests on a debug build: make test-long [STAGES="costs threads"]
 test-long:
@@ -149,4 +171,4 @@ sim-mutations:
 	scripts/planted-bugs.py $(BUGS)
 
 clean:
-	rm -rf .build .build-debug .build-release .build-full .build-lint .build-fuzz .build-tsan .build-sim-mutations .build-tools .build-venv .build-venv-release .build-site .build-actionlint .build-etcd-newest .build-previous .build-package .build-image .build-kubernetes .build-programs bin dist
+	rm -rf .build .build-debug .build-release .build-niossl .build-lint .build-fuzz .build-tsan .build-sim-mutations .build-tools .build-venv .build-venv-release .build-site .build-actionlint .build-etcd-newest .build-previous .build-package .build-image .build-kubernetes .build-programs bin dist

@@ -4,11 +4,6 @@ import PackageDescription
 // Run-time checks of exclusive access to memory are costly on the path of a request. Debug builds keep them.
 let hotPathSettings: [SwiftSetting] = [.unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release))]
 
-// For code that no frequent request passes. `make build` does not optimise it, which saves three quarters of its time in
-// the compiler. Packages, images, `swift build` and the users of the library do not set this variable.
-let coldPathSettings: [SwiftSetting] =
-    Context.environment["MOONRAFT_QUICK_BUILD"] == nil ? [] : [.unsafeFlags(["-Onone", "-assert-config", "Release"])]
-
 // A target lists exactly the modules that it imports (scripts/check-targets.py).
 // docs/internals/source-map.md says what each target is for.
 let package = Package(
@@ -25,7 +20,9 @@ let package = Package(
     traits: [
         .trait(name: "Metrics", description: "The client library reports to swift-metrics."),
         .trait(name: "Tracing", description: "The client library reports to swift-distributed-tracing."),
-        .default(enabledTraits: ["Metrics", "Tracing"]),
+        .trait(name: "NIOSSL", description: "The client library has TLS from SwiftNIO SSL, which contains BoringSSL."),
+        .trait(name: "OpenSSL", description: "On Linux, the client library has TLS from the system's OpenSSL instead."),
+        .default(enabledTraits: ["Metrics", "NIOSSL", "Tracing"]),
     ],
     dependencies: [
         .package(url: "https://github.com/apple/swift-nio", from: "2.101.0"),
@@ -80,23 +77,18 @@ let package = Package(
             name: "CMoonraftZlib", path: "Sources/System/CZlib"),
         .systemLibrary(name: "CMoonraftZstd", path: "Sources/System/CZstd"),
 
-        // Common: the types and messages that all layers share. Generated code gains little from the optimiser, because
-        // it only calls SwiftProtobuf.
+        // Common: the types and messages that all layers share.
         .target(
-            name: "MoonraftAdminWire", dependencies: ["MoonraftWire", protobuf], path: "Sources/Common/AdminWire",
-            swiftSettings: coldPathSettings),
+            name: "MoonraftAdminWire", dependencies: ["MoonraftWire", protobuf], path: "Sources/Common/AdminWire"),
         .target(name: "MoonraftBase", path: "Sources/Common/Base"),
         .target(
-            name: "MoonraftFormats", dependencies: ["MoonraftWire", protobuf], path: "Sources/Common/Formats",
-            swiftSettings: coldPathSettings),
+            name: "MoonraftFormats", dependencies: ["MoonraftWire", protobuf], path: "Sources/Common/Formats"),
         .target(
-            name: "MoonraftWire", dependencies: [protobuf], path: "Sources/Common/Wire",
-            swiftSettings: coldPathSettings),
+            name: "MoonraftWire", dependencies: [protobuf], path: "Sources/Common/Wire"),
 
         // Support: threads, text, TOML, cryptography, metrics and logging.
         .target(
-            name: "MoonraftAccounts", dependencies: ["MoonraftTOML", "MoonraftWire"], path: "Sources/Support/Accounts",
-            swiftSettings: coldPathSettings),
+            name: "MoonraftAccounts", dependencies: ["MoonraftTOML", "MoonraftWire"], path: "Sources/Support/Accounts"),
         .target(
             name: "MoonraftCryptography",
             dependencies: ["CMoonraftCrypto", "MoonraftText"],
@@ -110,8 +102,7 @@ let package = Package(
             dependencies: ["MoonraftBase"],
             path: "Sources/Support/Metrics"),
         .target(
-            name: "MoonraftProgress", dependencies: ["CMoonraftTerminal", deque], path: "Sources/Support/Progress",
-            swiftSettings: coldPathSettings),
+            name: "MoonraftProgress", dependencies: ["CMoonraftTerminal", deque], path: "Sources/Support/Progress"),
         .target(
             name: "MoonraftTOML",
             dependencies: ["MoonraftBase", "MoonraftText"],
@@ -230,8 +221,7 @@ let package = Package(
                 "CMoonraftLua", "MoonraftBase", "MoonraftCryptography", "MoonraftLogging", "MoonraftPluginRuntime",
                 "MoonraftPluginSinks", "MoonraftStateMachine", "MoonraftTOML", "MoonraftText",
             ],
-            path: "Sources/Plugins/Tools",
-            swiftSettings: coldPathSettings),
+            path: "Sources/Plugins/Tools"),
 
         // Server: a running member and its API.
         .target(
@@ -269,8 +259,7 @@ let package = Package(
                 "MoonraftAdminWire", "MoonraftBase", "MoonraftMetrics", "MoonraftProgress", "MoonraftRPC",
                 "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine", "MoonraftText", deque,
             ],
-            path: "Sources/Server/Diagnosis",
-            swiftSettings: coldPathSettings),
+            path: "Sources/Server/Diagnosis"),
         .target(name: "MoonraftBolt", dependencies: ["MoonraftDisk"], path: "Sources/Server/Bolt"),
         .target(name: "CMoonraftConsole", path: "Sources/Server/Console", exclude: ["pages"]),
         .target(
@@ -302,18 +291,16 @@ let package = Package(
                 "MoonraftPeering", "MoonraftPluginRuntime", "MoonraftRPC", "MoonraftReplica", "MoonraftStateMachine",
                 "MoonraftStorage", "MoonraftTOML", "MoonraftText", "MoonraftTracing", nio,
             ],
-            path: "Sources/Configuration/Settings",
-            swiftSettings: coldPathSettings),
+            path: "Sources/Configuration/Settings"),
 
-        // Client: the library for Swift programs. Of our targets, it uses only the generated messages.
+        // Client: the library for Swift programs. Of our targets, it uses only the generated messages, and TLS if a trait asks for it.
         .target(
             name: "Moonraft",
             dependencies: [
                 "MoonraftBase", "MoonraftWire", asyncAlgorithms, grpc, grpcTransport, logging, metrics, nio, nioHTTP2,
-                nioPosix, nioSSL, nioTLS, protobuf, serviceLifecycle, tracing,
+                nioPosix, nioSSL, nioTLS, openSSL, protobuf, serviceLifecycle, tracing,
             ],
-            path: "Sources/Client/Moonraft",
-            swiftSettings: coldPathSettings),
+            path: "Sources/Client/Moonraft"),
         .target(
             name: "MoonraftTesting",
             dependencies: ["Moonraft", nio, nioPosix, subprocess, system],
@@ -338,7 +325,7 @@ let package = Package(
                 nioHTTP1, nioPosix, protobuf,
             ],
             path: "Sources/Programs/moonctl",
-            swiftSettings: hotPathSettings + coldPathSettings),
+            swiftSettings: hotPathSettings),
         // On a file system that ignores case, a target "moonraft" would share its build directory with the library.
         .executableTarget(
             name: "MoonraftServer",
@@ -352,8 +339,7 @@ let package = Package(
                 "MoonraftStorage", "MoonraftTLS", "MoonraftTOML", "MoonraftText", "MoonraftThreads", "MoonraftTracing",
                 "MoonraftWire", argumentParser, logging, nio, nioPosix, protobuf,
             ],
-            path: "Sources/Programs/moonraft",
-            swiftSettings: coldPathSettings),
+            path: "Sources/Programs/moonraft"),
         .executableTarget(
             name: "moonraft-sim",
             dependencies: ["MoonraftBase", "MoonraftSimulation", argumentParser],
@@ -552,7 +538,10 @@ var tracing: Target.Dependency {
 var inMemoryTracing: Target.Dependency { .product(name: "InMemoryTracing", package: "swift-distributed-tracing") }
 var nioTLS: Target.Dependency { .product(name: "NIOTLS", package: "swift-nio") }
 var nioHTTP2: Target.Dependency { .product(name: "NIOHTTP2", package: "swift-nio-http2") }
-var nioSSL: Target.Dependency { .product(name: "NIOSSL", package: "swift-nio-ssl") }
+var nioSSL: Target.Dependency {
+    .product(name: "NIOSSL", package: "swift-nio-ssl", condition: .when(traits: ["NIOSSL"]))
+}
+var openSSL: Target.Dependency { .target(name: "MoonraftTLS", condition: .when(traits: ["OpenSSL"])) }
 var asyncAlgorithms: Target.Dependency { .product(name: "AsyncAlgorithms", package: "swift-async-algorithms") }
 var serviceLifecycle: Target.Dependency { .product(name: "ServiceLifecycle", package: "swift-service-lifecycle") }
 var system: Target.Dependency { .product(name: "SystemPackage", package: "swift-system") }

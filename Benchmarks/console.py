@@ -23,7 +23,8 @@ from accounts import bearing, password
 from browser import Browser
 from certificates import SecureClient
 from gateway import b64, call
-from harness import put_op
+from harness import SERVER_BINARY, put_op
+from member_process import refuse_debug_build
 from production import Production
 
 #: The quota of the profile is one million keys.
@@ -69,6 +70,7 @@ def p99_during(member, work):
 
 
 def main():
+    refuse_debug_build(SERVER_BINARY)
     with tempfile.TemporaryDirectory() as work, Production(work, ["--clients.console"]) as production:
         member = production.start().follower()
         fill(member)

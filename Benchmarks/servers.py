@@ -17,7 +17,7 @@ from pathlib import Path
 from calls import Connection, framed
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "Tests/e2e/support"))
-from member_process import MemberProcess  # noqa: E402
+from member_process import MemberProcess, refuse_debug_build  # noqa: E402
 
 START_SECONDS = 120
 
@@ -47,6 +47,7 @@ class Member(MemberProcess):
 
 class Cluster:
     def __init__(self, command, port, members=1, tls=False, flags=(), moonraft_flags=(), quota=16 << 30):
+        refuse_debug_build(command)
         self.folder = Path(tempfile.mkdtemp(prefix="moonraft-bench-"))
         self.command = [*shlex.split(command), "--quota-backend-bytes", str(quota), *flags]
         self.is_moonraft = "moonraft" in subprocess.check_output([self.command[0], "--version"], text=True).lower()

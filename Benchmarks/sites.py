@@ -25,6 +25,7 @@ TESTS = Path(__file__).resolve().parents[1] / "Tests"
 sys.path += [str(TESTS / "torture"), str(TESTS / "e2e/support")]
 
 from compare import number, row  # noqa: E402
+from member_process import refuse_debug_build  # noqa: E402
 from trial import LEASE_TTL, Trial  # noqa: E402
 
 LOCK_CALLERS = 6
@@ -156,6 +157,8 @@ def main():
     parser.add_argument("--settle-seconds", type=float, default=60, help="how long a leader limps before the measurement")
     parser.add_argument("--trials", type=int, default=5, help="failovers of each kind")
     options = parser.parse_args()
+    for server in options.servers:
+        refuse_debug_build(server)
 
     row("Group", "Figure", *options.servers, "Ratio", "Floor")
     row(*["---"] * (len(options.servers) + 4))

@@ -1,58 +1,64 @@
 #!/usr/bin/env bash
-# Makes a release build, and copies the programs to bin/.
+# Builds programs, and copies them to bin/.
 #
-#   build.sh           moonraft and moonctl
-#   build.sh PROGRAM   only moonraft, moonctl or moonraft-sim
-#   build.sh --full    moonraft and moonctl as packages and images have them
+#   build.sh [PROGRAM]           the optimised build, which packages and images also contain
+#   build.sh --quick [PROGRAM]   the debug build, unless the optimised one has been made from the same sources
 #
-# Only a full build has debug information, and optimises the code that no frequent request passes (Package.swift).
+# PROGRAM is moonraft, moonctl or moonraft-sim. Without it, the first two are built.
 #
-# The Swift runtime is linked statically, so the programs also run on a machine without Swift.
+# The optimised programs contain the Swift runtime, so they also run on a machine without Swift.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-if [ "${1:-}" = --full ]; then
-    shift
-    scratch=.build-full
-    flags=()
-    unset MOONRAFT_QUICK_BUILD
-else
-    scratch=.build-release
-    flags=(-debug-info-format none)
-    export MOONRAFT_QUICK_BUILD=1
-    [ -d "$scratch" ] ||
-        echo "The first build takes about 18 minutes on two cores, and 9 more with moonctl. Later builds compile only what has changed."
-fi
+mode=optimised
+[ "${1:-}" != --quick ] || { mode=quick && shift; }
 case "$*" in
-    "" | "moonraft moonctl") programs=(moonraft moonctl) flags+=(--target MoonraftPrograms) ;;
-    moonraft | moonctl | moonraft-sim) programs=("$1") flags+=(--product "$1") ;;
-    *) echo "usage: build.sh [--full] [moonraft | moonctl | moonraft-sim]" >&2 && exit 2 ;;
+    "") programs=(moonraft moonctl) selection=(--target MoonraftPrograms) ;;
+    moonraft | moonctl | moonraft-sim) programs=("$1") selection=(--product "$1") ;;
+    *) echo "usage: build.sh [--quick] [moonraft | moonctl | moonraft-sim]" >&2 && exit 2 ;;
 esac
-mkdir -p bin "$scratch"
 
-# `moonraft version` prints the commit. It is in a file, because SwiftPM plans the build again when a variable changes.
-export MOONRAFT_COMMIT_HEADER="$PWD/$scratch/commit.h"
-definition="#define MOONRAFT_COMMIT \"$(git describe --always --dirty --abbrev=12 --exclude '*' 2>/dev/null || echo unknown)\""
-grep -qsFx "$definition" "$MOONRAFT_COMMIT_HEADER" || echo "$definition" >"$MOONRAFT_COMMIT_HEADER"
+# Taken before the build, so that an edit during the build makes its result outdated.
+sources="$(find Package.swift Sources -type f -print0 | LC_ALL=C sort -z | xargs -0 sha256sum | sha256sum)"
 
-# The optimiser works on a whole module at a time, and SwiftPM prints nothing meanwhile.
-report_progress() {
-    local modules
-    while sleep 30 && kill -0 $$ 2>/dev/null; do
-        modules="$(grep -lzFs -- "$PWD/$scratch" /proc/[0-9]*/cmdline | xargs -r cat 2>/dev/null | tr '\0' '\n' |
-            sed -n '/^-module-name$/{n;p}' | sort -u | paste -sd ' ')" || true
-        printf '\n%d:%02d elapsed%s\n' $((SECONDS / 60)) $((SECONDS % 60)) "${modules:+; compiling $modules}"
+optimised_is_current() {
+    for program in "${programs[@]}"; do
+        [ -x ".build-release/release/$program" ] && grep -qsFx "$sources" ".build-release/$program.sources" || return 1
     done
 }
-if [ -t 1 ]; then
-    report_progress &
-    trap 'kill $!' EXIT
-fi
 
-scripts/swift-build.sh --configuration release --static-swift-stdlib --scratch-path "$scratch" "${flags[@]}"
-for program in "${programs[@]}"; do
-    # A new file replaces the old one, so a running member keeps the file from which it started. The rename is
-    # atomic, so a test that runs beside this build never starts half a program.
-    cp "$scratch/release/$program" "bin/.$program.$$"
-    mv "bin/.$program.$$" "bin/$program"
-done
+build_optimised() {
+    mkdir -p .build-release
+    # `moonraft version` prints the commit. It is in a file, because SwiftPM plans the build again when a variable changes.
+    export MOONRAFT_COMMIT_HEADER="$PWD/.build-release/commit.h"
+    local definition="#define MOONRAFT_COMMIT \"$(git describe --always --dirty --abbrev=12 --exclude '*' 2>/dev/null || echo unknown)\""
+    grep -qsFx "$definition" "$MOONRAFT_COMMIT_HEADER" || echo "$definition" >"$MOONRAFT_COMMIT_HEADER"
+
+    for program in "${programs[@]}"; do rm -f ".build-release/$program.sources"; done
+    scripts/swift-build.sh --configuration release --static-swift-stdlib --scratch-path .build-release "${selection[@]}"
+    for program in "${programs[@]}"; do echo "$sources" >".build-release/$program.sources"; done
+}
+
+# $1: the directory that has the programs.
+copy_to_bin() {
+    mkdir -p bin
+    for program in "${programs[@]}"; do
+        # A new file replaces the old one, so a running member keeps the file from which it started. The rename is
+        # atomic, so a test that runs beside this build never starts half a program.
+        cp "$1/$program" "bin/.$program.$$"
+        mv "bin/.$program.$$" "bin/$program"
+    done
+}
+
+if [ $mode = optimised ]; then
+    build_optimised
+    copy_to_bin .build-release/release
+elif optimised_is_current; then
+    copy_to_bin .build-release/release
+    echo "Nothing to build: the optimised build is current."
+else
+    [ ! -e ".build-release/${programs[0]}.sources" ] || echo "The optimised build is outdated, so the debug build replaces it in bin/."
+    scripts/build-debug.sh "${selection[@]}"
+    copy_to_bin .build-debug/debug
+    echo "This is an unoptimised debug build, which is several times slower. Run \`make build\` for the fast one."
+fi

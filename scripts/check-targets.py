@@ -28,6 +28,8 @@ MAY_IMPORT = {
 }
 # Targets that fewer layers may import than their own layer allows.
 IMPORTED_ONLY_BY = {"MoonraftAdminWire": {"Server", "Programs"}, "MoonraftPluginTools": {"Programs"}}
+# The library's trait OpenSSL is optional, so its users need no more than the layer Common.
+OPTIONAL_IMPORTS = {("Moonraft", "MoonraftTLS")}
 # A release build compiles the targets of a chain one after the other, however many cores it has.
 MAX_CHAIN_TARGETS = 8
 # This target has no code.
@@ -73,6 +75,8 @@ def check_layers(targets):
     for name, target in targets.items():
         for used in sorted(target.dependencies) if target.layer else []:
             is_below = targets[used].layer in MAY_IMPORT[target.layer] | {target.layer}
+            if (name, used) in OPTIONAL_IMPORTS:
+                continue
             if not is_below or target.layer not in IMPORTED_ONLY_BY.get(used, MAY_IMPORT):
                 yield "%s belongs to %s, which may not import %s" % (name, target.layer, used)
 

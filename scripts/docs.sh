@@ -4,6 +4,6 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 scripts/install-deps.sh
-scripts/build-tests.sh
+scripts/build-debug.sh --build-tests
 UPDATE_REFERENCE=1 scripts/test-unit.sh 'committed.*(IsTheGeneratedOne|AreTheGeneratedOnes)'
 exec python3 scripts/check-docs.py

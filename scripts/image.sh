@@ -2,7 +2,7 @@
 # Builds the release and writes two container images into dist/, as OCI archives. It needs no engine, registry or root.
 #
 #   image.sh              builds first
-#   image.sh --no-build   packs the last full build
+#   image.sh --no-build   packs the last optimised build
 #
 #   MOONRAFT_PROGRAMS     a directory with `moonraft` and `moonctl` to pack instead; nothing is built then
 #
@@ -24,10 +24,11 @@ created="$(date -u -d "@$epoch" +%FT%TZ)"
 rm -rf "$work"
 mkdir -p "$work/bin" dist
 if [ -n "${MOONRAFT_PROGRAMS:-}" ]; then
+    scripts/refuse-debug-build.sh "$MOONRAFT_PROGRAMS"/{moonraft,moonctl}
     for program in moonraft moonctl; do strip -o "$work/bin/$program" "$MOONRAFT_PROGRAMS/$program"; done
     if cmp -s "$work/bin/moonraft" "$work/bin/moonctl"; then ln -sf moonraft "$work/bin/moonctl"; fi
 else
-    if [ "${1:-}" != --no-build ]; then scripts/build.sh --full; fi
+    if [ "${1:-}" != --no-build ]; then scripts/build.sh; fi
     scripts/link-program.sh "$work/bin/moonraft"
     strip "$work/bin/moonraft"
     ln -s moonraft "$work/bin/moonctl"

@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
 # Links server and client into one program, whose name decides what it is (deploy/program.c). They share most of their
-# code, the Swift runtime and Foundation, so this nearly halves the size. It links the last full build.
+# code, the Swift runtime and Foundation, so this nearly halves the size. It links the last optimised build.
 #
 #   link-program.sh FILE
 set -euo pipefail
 program="$(realpath --canonicalize-missing "${1:?name the file to write}")"
 cd "$(dirname "$0")/.."
 
-products=.build-full/release
-[ -x "$products/moonctl" ] || { echo "there is no full build; run scripts/build.sh --full" >&2; exit 1; }
+products=.build-release/release
+[ -x "$products/moonctl" ] || { echo "there is no optimised build; run scripts/build.sh" >&2; exit 1; }
 work="$(mktemp --directory)"
 trap 'rm -rf "$work"' EXIT
 

@@ -2,7 +2,7 @@
 # Builds the release and packs it into dist/: a Debian package, a .tar.gz for any directory, and the symbols of both.
 #
 #   package.sh              builds first
-#   package.sh --no-build   packs the last full build
+#   package.sh --no-build   packs the last optimised build
 #
 #   MOONRAFT_MAINTAINER     `NAME <ADDRESS>` for the package
 #
@@ -12,9 +12,9 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 scripts/install-deps.sh --package
-if [ "${1:-}" != --no-build ]; then scripts/build.sh --full; fi
+if [ "${1:-}" != --no-build ]; then scripts/build.sh; fi
 
-version="$(.build-full/release/moonraft version | sed -n '1s/^moonraft \([^,]*\),.*/\1/p')"
+version="$(.build-release/release/moonraft version | sed -n '1s/^moonraft \([^,]*\),.*/\1/p')"
 architecture="$(dpkg --print-architecture)"
 # The same commit with the same Package.resolved gives the same files.
 SOURCE_DATE_EPOCH="$(git log -1 --format=%ct)"
@@ -43,17 +43,17 @@ scripts/link-program.sh "$source/bin/moonraft"
 ln -s moonraft "$source/bin/moonctl"
 
 # ---- man pages and completions, by swift-argument-parser ----
-generator=(--package-path .build-full/checkouts/swift-argument-parser --scratch-path "$work/generator")
+generator=(--package-path .build-release/checkouts/swift-argument-parser --scratch-path "$work/generator")
 mkdir -p "$source"/manual/{man,bash,zsh,fish}
 for program in moonraft moonctl; do
-    swift run "${generator[@]}" generate-manual ".build-full/release/$program" --output-directory "$source/manual/man" \
+    swift run "${generator[@]}" generate-manual ".build-release/release/$program" --output-directory "$source/manual/man" \
         --date "$(date -u -d "@$SOURCE_DATE_EPOCH" +%F)"
     # mdoc warns about an empty line.
     sed -i 's/^$/.Pp/' "$source/manual/man/$program.1"
     # With `-o default`, bash offers file names where the program has no suggestion.
-    ".build-full/release/$program" --generate-completion-script bash | sed '1{/^#!/d}; s/^complete /&-o default /' >"$source/manual/bash/$program"
-    ".build-full/release/$program" --generate-completion-script zsh >"$source/manual/zsh/_$program"
-    ".build-full/release/$program" --generate-completion-script fish >"$source/manual/fish/$program.fish"
+    ".build-release/release/$program" --generate-completion-script bash | sed '1{/^#!/d}; s/^complete /&-o default /' >"$source/manual/bash/$program"
+    ".build-release/release/$program" --generate-completion-script zsh >"$source/manual/zsh/_$program"
+    ".build-release/release/$program" --generate-completion-script fish >"$source/manual/fish/$program.fish"
 done
 
 cat > "$source/debian/changelog" <<END

@@ -94,13 +94,10 @@ def copy_sources(changed):
 
 
 def build():
-    """A quick build, as `make sim` makes it."""
-    os.environ["MOONRAFT_QUICK_BUILD"] = "1"
     command = [ROOT / "scripts/swift-build.sh", "--package-path", COPY, "--scratch-path", BUILD, "--configuration", "release",
                "-debug-info-format", "none", "--product", "moonraft-sim"]
     subprocess.run(command, check=True)
-    shown = subprocess.run([*command, "--show-bin-path"], check=True, capture_output=True, text=True)
-    return shown.stdout.strip() + "/moonraft-sim"
+    return str(BUILD / "release/moonraft-sim")
 
 
 def find(program, name, seeds, only_mistakes):

@@ -5,7 +5,7 @@
 #   release.sh --rehearse [KEY]   does the same for a commit that is no release: it only reports what would stop one.
 #                                 Without KEY, it signs with a temporary key
 #
-# With MOONRAFT_NO_BUILD=1, a rehearsal packs the last full build (build.sh --full).
+# With MOONRAFT_NO_BUILD=1, a rehearsal packs the last optimised build (build.sh).
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -62,7 +62,7 @@ helm="$(scripts/helm.sh 4)"
 python="$(scripts/venv.sh release)"
 
 # ---- the files ----
-[ -n "${MOONRAFT_NO_BUILD:-}" ] || scripts/build.sh --full
+[ -n "${MOONRAFT_NO_BUILD:-}" ] || scripts/build.sh
 rm -rf dist
 scripts/package.sh --no-build
 scripts/image.sh --no-build
@@ -72,7 +72,7 @@ cp -r deploy/helm/moonraft "$chart"
 sed -i "s|^  repository: moonraft$|  repository: $(scripts/image-repository.sh)|" "$chart/values.yaml"
 "$helm" package "$chart" --destination dist
 lintian --fail-on error dist/moonraft_*.deb
-"$python" scripts/sbom.py "$version" .build-full/release/{moonraft,moonctl} >"dist/moonraft-$version.cdx.json"
+"$python" scripts/sbom.py "$version" .build-release/release/{moonraft,moonctl} >"dist/moonraft-$version.cdx.json"
 gpg --armor --export -- "$key" >dist/signing-key.asc
 
 (cd dist && rm SHA256SUMS && sha256sum -- * >SHA256SUMS)

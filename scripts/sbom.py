@@ -47,9 +47,7 @@ def vendored_libraries():
     def find(pattern, path):
         return ".".join(re.findall(pattern, path.read_text())) or sys.exit("%s names no version" % path)
 
-    checkouts = ROOT / ".build-full/checkouts"
-    for file in checkouts.glob("*/Sources/*BoringSSL/hash.txt"):
-        yield library(PackageURL("github", "google", "boringssl", find(r"revision (\w+)", file)))
+    checkouts = ROOT / ".build-release/checkouts"
     header = checkouts / "swift-nio/Sources/CNIOLLHTTP/include/c_nio_llhttp.h"
     yield library(PackageURL("github", "nodejs", "llhttp", "v" + find(r"#define LLHTTP_VERSION_\w+ (\d+)", header)))
 

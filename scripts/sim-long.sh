@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Runs many seeds of the simulator, one process for each core: SEEDS of them (2000), from FROM on (1).
-# The first process takes at least 2000 of them, and fails if they miss a rare branch. Arguments go to the simulator.
+# The first process takes at least 2000 of them, and fails if they miss a rare branch. Arguments go to the simulator,
+# which is SIMULATOR or bin/moonraft-sim.
 set -uo pipefail
 cd "$(dirname "$0")/.."
 seeds="${SEEDS:-2000}"
@@ -19,7 +20,7 @@ for ((first = from; first < from + seeds; first = last + 1)); do
     fi
     last=$((first + count - 1))
     [ "$last" -ge $((from + seeds)) ] && last=$((from + seeds - 1))
-    bin/moonraft-sim --seeds "$first..$last" "${flags[@]}" "$@" &
+    "${SIMULATOR:-bin/moonraft-sim}" --seeds "$first..$last" "${flags[@]}" "$@" &
     pids+=($!)
 done
 status=0

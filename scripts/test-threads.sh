@@ -6,7 +6,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 reports="$PWD/.build-tsan/reports"
-SCRATCH_PATH=.build-tsan scripts/build-tests.sh --sanitize=thread
+SCRATCH_PATH=.build-tsan scripts/build-debug.sh --build-tests --sanitize=thread
 rm -rf "$reports"
 mkdir "$reports"
 
@@ -16,7 +16,7 @@ clang -shared -fPIC -O1 -o .build-tsan/tsan_mutex.so Tests/tsan_mutex.c
 export LD_PRELOAD="$PWD/.build-tsan/tsan_mutex.so"
 status=0
 # This build is too slow for the skipped test, which waits five seconds for a response behind 5,000 requests.
-swift test --skip-build --sanitize=thread --scratch-path .build-tsan --no-parallel \
+swift test --skip-build --traits Metrics,OpenSSL,Tracing --sanitize=thread --scratch-path .build-tsan --no-parallel \
     --skip aStreamTakesMoreRenewalsThanItHandlesAtOnce \
     --filter 'Moonraft(Node|API|Peering|PluginRuntime|PluginSinks|RPC|TLS)Tests' || status=1
 MOONRAFT_BIN="$PWD/.build-tsan/debug/moonraft" scripts/torture.sh torture --seconds "${1:-120}" || status=1

@@ -2,8 +2,9 @@
 # Runs the tests in stages, the fast ones first, and prints the time of each.
 #
 #   test.sh --check [FILTER]   lint and unit tests
-#   test.sh                    what CI runs: those, and the tests of the release build
-#   test.sh --end-to-end       only its last stage, with the programs that are in bin/
+#   test.sh                    those, and the other tests of the debug build
+#   test.sh --release          the tests of the optimised build
+#   test.sh --end-to-end       only their last stage, with the programs that are in bin/
 #   test.sh --long STAGE       one stage of scripts/long-tests.py
 #
 # The first stage that fails ends the run.
@@ -11,6 +12,9 @@ set -uo pipefail
 cd "$(dirname "$0")/.."
 
 mode="${1:-}"
+debug=.build-debug/debug
+# The stages name the programs that they test.
+unset MOONCTL_BIN
 times=()
 # The end of a long log must name the tests that have failed.
 export TEST_FAILURES="$(mktemp)"
@@ -29,6 +33,7 @@ trap finish EXIT
 stage() {
     local name="$1" started=$SECONDS verdict=
     shift
+    echo "== $name"
     "$@" || verdict=", FAILED"
     times+=("== $name: $((SECONDS - started)) s$verdict")
     echo "${times[-1]}"
@@ -51,21 +56,21 @@ wait_for_background() {
     return $status
 }
 
-# Hash tables differ between processes. The same seeds must still give the same runs.
+# $1: the simulator, $2: the number of seeds. Hash tables differ between processes, but the same seeds must still give the
+# same runs.
 simulate() {
     local first second
-    SEEDS="$1" scripts/sim-long.sh --operations 250 || return 1
-    first="$(bin/moonraft-sim --seeds 3 --operations 100 --trace | sed '$d' | sha256sum)"
-    second="$(bin/moonraft-sim --seeds 3 --operations 100 --trace | sed '$d' | sha256sum)"
+    SIMULATOR="$1" SEEDS="$2" scripts/sim-long.sh --operations 250 || return 1
+    first="$("$1" --seeds 3 --operations 100 --trace | sed '$d' | sha256sum)"
+    second="$("$1" --seeds 3 --operations 100 --trace | sed '$d' | sha256sum)"
     [ "$first" = "$second" ] || { echo "the same seeds gave different traces in another process"; return 1; }
 }
 
 # $1: the directory of the programs. These tests often wait, so four files run at a time, or E2E_WORKERS. Many more
 # would leave tests with deadlines too little CPU time on two cores.
 end_to_end() {
-    scripts/venv.sh >/dev/null &&
-        E2E_STRICT=1 MOONRAFT_BIN="$PWD/$1/moonraft" MOONCTL_BIN="$PWD/$1/moonctl" \
-            scripts/watch-tests.py Tests/e2e/run.sh -n "${E2E_WORKERS:-4}" "${@:2}"
+    E2E_STRICT=1 MOONRAFT_BIN="$PWD/$1/moonraft" MOONCTL_BIN="${MOONCTL_BIN:-$PWD/$1/moonctl}" \
+        scripts/watch-tests.py Tests/e2e/run.sh "${@:2}" -n "${E2E_WORKERS:-4}"
 }
 
 # Neither Debian nor conda-forge has Envoy, and only these tests need it.
@@ -83,14 +88,14 @@ costs() {
     scripts/install-deps.sh valgrind perl binutils && PYTHONDONTWRITEBYTECODE=1 Benchmarks/costs.py bin/moonraft
 }
 
-# A long stage tests the full build, because a release contains that one. It builds only what it runs.
+# A long stage builds only what it runs.
 build_for_long_stage() {
     case "$1" in
         threads | planted-bugs) ;;
-        unit | debug-end-to-end) scripts/build-tests.sh ;;
-        library*) scripts/build-tests.sh && scripts/build.sh --full ;;
-        simulation) scripts/build.sh --full moonraft-sim ;;
-        *) scripts/build.sh --full ;;
+        unit | debug-end-to-end) scripts/build-debug.sh --build-tests ;;
+        library*) scripts/build-debug.sh --build-tests && scripts/build.sh ;;
+        simulation) scripts/build.sh moonraft-sim ;;
+        *) scripts/build.sh ;;
     esac
 }
 
@@ -101,7 +106,7 @@ long_stage() {
         threads) scripts/test-threads.sh ;;
         short-soak) scripts/torture.sh soak ;;
         availability) scripts/torture.sh availability ;;
-        simulation) simulate 2000 ;;
+        simulation) simulate bin/moonraft-sim 2000 ;;
         examples) scripts/test-examples.sh ;;
         library) scripts/test-library.sh --faults 600 ;;
         library-on-etcd) library_under_faults_of_etcd ;;
@@ -109,36 +114,49 @@ long_stage() {
         planted-bugs) scripts/planted-bugs.py ;;
         slow-end-to-end) slow_end_to_end ;;
         # Only the debug build checks assertions and exclusive access to memory.
-        debug-end-to-end) E2E_WORKERS="${E2E_WORKERS:-2}" end_to_end .build-debug/debug -m "not long and not release_speed" ;;
+        debug-end-to-end) E2E_WORKERS="${E2E_WORKERS:-2}" end_to_end $debug -m "not long and not release_speed" ;;
         *) echo "there is no stage $1" >&2 && return 2 ;;
     esac
 }
 
-if [ "$mode" = --check ]; then
-    in_background scripts/lint.sh ${2:+--changed}
-    stage "debug build" scripts/build-tests.sh
-    stage "unit tests" scripts/test-unit.sh "${2:-}"
-    stage lint wait_for_background
-elif [ "$mode" = --end-to-end ]; then
-    stage "end-to-end tests" end_to_end bin -m "not long"
-elif [ "$mode" = --long ]; then
-    export MOONRAFT_LONG_TESTS=1
-    stage build build_for_long_stage "${2:?name a stage}"
-    stage "$2" long_stage "$2"
-else
-    stage lint scripts/lint.sh
-    stage documents python3 scripts/check-docs.py
-    in_background scripts/venv.sh
-    stage "debug build" scripts/build-tests.sh
-    stage "Python packages" wait_for_background
-    in_background scripts/build.sh
-    stage "unit tests" scripts/test-unit.sh
-    MOONRAFT_BIN="$PWD/.build-debug/debug/moonraft" stage chart scripts/test-chart.sh
-    stage "rest of the release build" wait_for_background
-    in_background scripts/build.sh moonraft-sim
-    stage plugins bin/moonraft plugin test $(dirname plugins/*/plugin.toml)
-    stage library scripts/watch-tests.py scripts/test-library.sh
-    stage "rest of the simulator's build" wait_for_background
-    stage simulation simulate 200
-    stage "end-to-end tests" end_to_end bin -m "not long"
-fi
+case "$mode" in
+    --check)
+        in_background scripts/lint.sh ${2:+--changed}
+        stage "debug build" scripts/build-debug.sh --build-tests
+        stage "unit tests" scripts/test-unit.sh "${2:-}"
+        stage lint wait_for_background
+        ;;
+    "")
+        in_background bash -c 'scripts/lint.sh && python3 scripts/check-docs.py && scripts/venv.sh smoke >/dev/null'
+        stage "debug build" scripts/build-debug.sh --build-tests
+        stage "lint, documents and Python packages" wait_for_background
+        stage "unit tests" scripts/test-unit.sh
+        stage plugins $debug/moonraft plugin test $(dirname plugins/*/plugin.toml)
+        MOONRAFT_BIN="$PWD/$debug/moonraft" stage library scripts/watch-tests.py --brief scripts/test-library.sh
+        stage simulation simulate $debug/moonraft-sim 10
+        stage "end-to-end tests" end_to_end $debug --smoke
+        ;;
+    --release)
+        in_background bash -c 'scripts/venv.sh >/dev/null'
+        stage "optimised build" scripts/build.sh
+        stage "Python packages" wait_for_background
+        in_background scripts/build.sh moonraft-sim
+        stage chart scripts/test-chart.sh
+        stage plugins bin/moonraft plugin test $(dirname plugins/*/plugin.toml)
+        stage "rest of the simulator's build" wait_for_background
+        # The library's users get SwiftNIO SSL unless they ask for OpenSSL, so it must pass the same tests of TLS.
+        SCRATCH_PATH=.build-niossl TRAITS=NIOSSL in_background scripts/build-debug.sh --product moonctl -Xcc -O0
+        stage simulation simulate bin/moonraft-sim 200
+        stage "end-to-end tests" end_to_end bin -m "not long"
+        stage "rest of the build with SwiftNIO SSL" wait_for_background
+        MOONCTL_BIN="$PWD/.build-niossl/debug/moonctl" stage "TLS with SwiftNIO SSL" \
+            end_to_end bin test_moonctl_tls.py test_moonctl_trust.py
+        ;;
+    --end-to-end) stage "end-to-end tests" end_to_end bin -m "not long" ;;
+    --long)
+        export MOONRAFT_LONG_TESTS=1
+        stage build build_for_long_stage "${2:?name a stage}"
+        stage "$2" long_stage "$2"
+        ;;
+    *) echo "usage: test.sh [--check [FILTER] | --release | --end-to-end | --long STAGE]" >&2 && exit 2 ;;
+esac

@@ -1,21 +1,21 @@
 #!/usr/bin/env bash
-# Makes .build-venv hold what Tests/e2e/requirements.txt asks for, and prints its python.
+# Makes .build-venv hold the Python packages of the end-to-end tests, and prints its python.
 #
+#   venv.sh smoke     installs only the part that `make test` needs, Tests/e2e/smoke-requirements.txt
 #   venv.sh release   does the same for the tools of a release and of the site, in .build-venv-release
 #   venv.sh provider  does the same for an OpenID provider, in .build-venv-provider
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-venv=.build-venv
-requirements=Tests/e2e/requirements.txt
-if [ $# -gt 0 ]; then
-    venv=.build-venv-$1
-    requirements=scripts/$1-requirements.txt
-fi
-stamp="$venv/requirements.installed"
-if ! cmp -s "$requirements" "$stamp"; then
+case "${1:-}" in
+    "") venv=.build-venv requirements=(Tests/e2e/{smoke-,}requirements.txt) ;;
+    smoke) venv=.build-venv requirements=(Tests/e2e/smoke-requirements.txt) ;;
+    *) venv=.build-venv-$1 requirements=("scripts/$1-requirements.txt") ;;
+esac
+stamp="$venv/${1:-all}.installed"
+if ! cat "${requirements[@]}" | cmp -s - "$stamp"; then
     [ -x "$venv/bin/python" ] || python3 -m venv "$venv" >&2
-    "$venv/bin/python" -m pip install --quiet --disable-pip-version-check --requirement "$requirements" >&2
-    cp "$requirements" "$stamp"
+    "$venv/bin/python" -m pip install --quiet --disable-pip-version-check "${requirements[@]/#/--requirement=}" >&2
+    cat "${requirements[@]}" >"$stamp"
 fi
 echo "$PWD/$venv/bin/python"

@@ -5,7 +5,9 @@ The time limits of the test frameworks are not enough. Swift Testing can only ca
 and pytest's timer fires once, so a teardown can hang after it. A runner prints something whenever a test ends, so this
 limit holds for every test.
 
-    scripts/watch-tests.py COMMAND...
+    scripts/watch-tests.py [--brief] COMMAND...
+
+With --brief, a count replaces the lines about Swift tests that start or pass.
 
 TEST_SILENCE_SECONDS changes the limit. If TEST_FAILURES names a file, the lines that report failures are added to it.
 If a command fails without such a line, its last lines are added.
@@ -16,9 +18,15 @@ import select
 import signal
 import subprocess
 import sys
+import time
 
 MAX_SILENCE_SECONDS = float(os.environ.get("TEST_SILENCE_SECONDS", 600))
 SWIFT_EVENT = re.compile(r"Test (?!run |case )(.+?) (started\.$|(?:with \d+ test cases? )?(?:passed|failed) after)")
+SWIFT_ROUTINE = re.compile(rb"^\S+ (Test (?!run )|Suite ).* (started\.|passed after [\d.]+ seconds\.)$")
+COUNT_SECONDS = 15
+
+IS_BRIEF = sys.argv[1] == "--brief"
+COMMAND = sys.argv[1 + IS_BRIEF:]
 
 MAX_TAIL_LINES = 5
 # After a crash, the last line of the tests is incomplete, so SwiftPM's message does not begin a line.
@@ -30,7 +38,7 @@ def note_failures(text, status):
     if path := os.environ.get("TEST_FAILURES"):
         lines = COLOUR.sub("", text).splitlines()
         failures = [line for line in lines if FAILURE.search(line)]
-        tail = ["%s ended with %d after these lines:" % (sys.argv[1], status), *lines[-MAX_TAIL_LINES:]]
+        tail = ["%s ended with %d after these lines:" % (COMMAND[0], status), *lines[-MAX_TAIL_LINES:]]
         with open(path, "a") as file:
             file.writelines(line[:400] + "\n" for line in failures or tail)
 
@@ -44,9 +52,25 @@ def unfinished(output):
     return sorted(name for name, count in running.items() if count > 0)
 
 
-def run(output):
+class BriefOutput:
+    """Takes the output of Swift tests in chunks, and returns what is worth showing."""
+
+    def __init__(self):
+        self.rest, self.passed, self.counted_at = b"", 0, time.monotonic()
+
+    def filter(self, chunk):
+        *lines, self.rest = (self.rest + chunk).split(b"\n")
+        shown = [line + b"\n" for line in lines if not SWIFT_ROUTINE.match(line)]
+        self.passed += sum(b" Test " in line and b" passed after " in line for line in lines)
+        if time.monotonic() - self.counted_at >= COUNT_SECONDS:
+            self.counted_at = time.monotonic()
+            shown.append(b"%d tests have passed\n" % self.passed)
+        return b"".join(shown)
+
+
+def run(output, brief):
     # In a process group of its own, so that the servers of a hanging test end with it.
-    tests = subprocess.Popen(sys.argv[1:], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, start_new_session=True,
+    tests = subprocess.Popen(COMMAND, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, start_new_session=True,
                              env={**os.environ, "PYTHONUNBUFFERED": "1"})
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda number, _: os.killpg(tests.pid, number))
@@ -63,7 +87,7 @@ def run(output):
             return tests.wait()
         silence = 0
         output += chunk
-        sys.stdout.buffer.write(chunk)
+        sys.stdout.buffer.write(brief.filter(chunk) if IS_BRIEF else chunk)
         sys.stdout.flush()
     os.killpg(tests.pid, signal.SIGKILL)
     report = "\n  still running: ".join(["\nno test has ended for %d s" % MAX_SILENCE_SECONDS, *unfinished(output)])
@@ -73,8 +97,9 @@ def run(output):
 
 
 def main():
-    output = bytearray()
-    status = run(output)
+    output, brief = bytearray(), BriefOutput()
+    status = run(output, brief)
+    sys.stdout.buffer.write(brief.rest)
     if status != 0:
         note_failures(output.decode(errors="replace"), status)
     return status

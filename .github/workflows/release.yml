@@ -16,9 +16,7 @@ jobs:
         with: {fetch-depth: 0}
       - uses: ./.github/actions/prepare
       # The versions of the dependencies are resolved anew, so the release is built from those that have just been tested.
-      - run: make test
-      # The files contain the full build, which optimises more than that of `make test`.
-      - run: scripts/build.sh --full && scripts/test.sh --end-to-end
+      - run: .ci/run
       - run: printenv SIGNING_KEY | gpg --batch --import
         env:
           SIGNING_KEY: ${{ secrets.SIGNING_KEY }}

@@ -19,7 +19,7 @@ jobs:
       - uses: ./.github/actions/prepare
       - run: make check-workflows
       - run: make site
-      - run: make test
+      - run: .ci/run
 
   library:
     runs-on: macos-latest

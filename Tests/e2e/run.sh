@@ -3,13 +3,20 @@
 #
 #   Tests/e2e/run.sh                      against $MOONRAFT_BIN, bin/moonraft or .build/debug/moonraft
 #   E2E_TARGET=etcd Tests/e2e/run.sh      the parity part against real etcd 3.5.1, to prove the tests themselves
+#   Tests/e2e/run.sh --smoke              the tests that smoke.txt lists, as in `make test`
 #   Tests/e2e/run.sh auth                 one directory
 #   Tests/e2e/run.sh test_kv.py -k sort   any pytest arguments
 #
 # A virtual environment with the clients is made in .build-venv when it is missing.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
-python=$("$here/../../scripts/venv.sh")
+packages=
+if [ "${1:-}" = --smoke ]; then
+    shift
+    packages=smoke
+    set -- $(sed 's/#.*//' "$here/smoke.txt") -m "not long" "$@"
+fi
+python=$("$here/../../scripts/venv.sh" $packages)
 protobuf=$("$python" "$here/support/native_protobuf.py")
 export PYTHONPATH="$protobuf${PYTHONPATH:+:$PYTHONPATH}"
 

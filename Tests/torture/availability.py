@@ -27,6 +27,7 @@ SUPPORT = HERE.parent / "e2e/support"
 sys.path[:0] = [str(HERE), str(SUPPORT)]
 
 import harness  # noqa: E402
+from member_process import refuse_debug_build  # noqa: E402
 from probes import KINDS, Call  # noqa: E402
 from scenarios import SCENARIOS, disks, faults, heavy, mistakes  # noqa: E402, F401
 from trial import WORK, Trial  # noqa: E402
@@ -123,6 +124,7 @@ def main():
             parser.error("%s matches none of %s" % (pattern, ", ".join(SCENARIOS)))
     names = [name for name in SCENARIOS if any(fnmatch.fnmatch(name, pattern) for pattern in options.patterns)]
 
+    refuse_debug_build(harness.SERVER_BINARY)
     etcd = os.path.abspath(os.environ.get("ETCD_BIN") or output_of(harness.ROOT / "scripts/debian-etcd.sh"))
     comparison = Comparison(etcd, Path(tempfile.mkdtemp(prefix="availability-")))
     print("Successful calls in percent: etcd %s / Moonraft\n" % output_of(etcd, "--version").split()[2])

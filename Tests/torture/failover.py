@@ -20,6 +20,7 @@ sys.path[:0] = [str(HERE), str(HERE.parent / "e2e/support")]
 
 import harness  # noqa: E402
 from cluster import ELECTION, Cluster  # noqa: E402
+from member_process import refuse_debug_build  # noqa: E402
 
 #: Seconds between probes; at most this many wait for a response at once (a probe may hang at a member without leader).
 INTERVAL, WAITING, LIMIT = 0.02, 400, 20.0
@@ -93,6 +94,7 @@ def main():
     parser.add_argument("--trials", type=int, default=50)
     parser.add_argument("--members", type=int, default=3)
     options = parser.parse_args()
+    refuse_debug_build(harness.SERVER_BINARY)
     print("%s, %d members, election timeout %d ms" % (harness.SERVER_BINARY, options.members, ELECTION), flush=True)
     times = failover(tempfile.mkdtemp(prefix="failover-"), options.trials, options.members,
                      lambda n, t: print("  trial %2d: %.2f election timeouts" % (n + 1, t), flush=True))

@@ -23,7 +23,7 @@ public final class MoonraftClient: Service, Sendable {
     ) throws(MoonraftError) {
         try configuration.validate()
         do throws(ConnectError) {
-            _ = try configuration.tls?.makeContext()
+            try configuration.tls?.validate()
         } catch {
             throw MoonraftError(.tls, error.description)
         }

@@ -44,7 +44,9 @@ struct ServeCommand: ParsableCommand {
         if flags.wantsVersion {
             // Scripts look for the line that etcd prints, and some read only the first line.
             let lines = [VersionCommand.line, "etcd Version: \(ProductVersion.server)"]
-            return print((Moonraft.invokedName == "etcd" ? lines.reversed() : lines).joined(separator: "\n"))
+            print((Moonraft.invokedName == "etcd" ? lines.reversed() : lines).joined(separator: "\n"))
+            if let notice = DebugBuild.notice { print(notice) }
+            return
         }
         Self.reserveStandardDescriptors()
         let unusable = Rejoining.takeUnusableDirectory()
@@ -57,6 +59,7 @@ struct ServeCommand: ParsableCommand {
             StructuredLogHandler(
                 label: label, level: settings.log.level, format: settings.log.format, output: output)
         }
+        if let notice = DebugBuild.notice { logger.warning("\(notice)") }
         for warning in loaded.warnings + ConfigurationReview(of: loaded).backupWarnings { logger.warning("\(warning)") }
         for note in loaded.notes { logger.info("\(note)") }
         let manager = ServiceManager(environment: ProcessInfo.processInfo.environment, logger: logger)

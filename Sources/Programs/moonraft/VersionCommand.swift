@@ -2,6 +2,7 @@
 
 import ArgumentParser
 import CMoonraftBuild
+import MoonraftBase
 import MoonraftNode
 import MoonraftPeering
 import MoonraftStateMachine
@@ -11,7 +12,10 @@ struct VersionCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "version", abstract: "Print the version, the commit and the formats.")
 
-    func run() { print(Self.text) }
+    func run() {
+        print(Self.text)
+        if let notice = DebugBuild.notice { print(notice) }
+    }
 
     /// etcd's clients use the second version for compatibility checks. Scripts read this line too.
     static var line: String { "moonraft \(ProductVersion.moonraft), etcd API \(ProductVersion.server)" }

@@ -24,6 +24,10 @@ static const char all_groups[] = "X25519:P-256:P-384:P-521";
 // Seconds in which a client may resume a session.
 enum { TICKET_LIFETIME = 3600 };
 
+// By default, exit() frees OpenSSL's global state while event loops may still be using it. Only the first call of the
+// library can prevent that.
+__attribute__((constructor)) static void keep_state_at_exit(void) { OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL); }
+
 void ctls_error_text(char *message, const char *otherwise) {
     unsigned long code = ERR_peek_last_error();
     const char *reason = code ? ERR_reason_error_string(code) : NULL;

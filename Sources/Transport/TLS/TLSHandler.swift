@@ -3,7 +3,7 @@ import Synchronization
 
 /// TLS between a socket and the protocol above it. It is first in the pipeline.
 ///
-/// Each step of the handshake runs on ``HandshakeThreads``, which own the session meanwhile. Afterwards the event loop
+/// Each step of the handshake usually runs on ``HandshakeThreads``, which own the session meanwhile. Afterwards the event loop
 /// owns it, and encrypts and decrypts.
 package final class TLSHandler: ChannelDuplexHandler {
     package typealias InboundIn = ByteBuffer
@@ -91,7 +91,7 @@ package final class TLSHandler: ChannelDuplexHandler {
 
     private func end() {
         // Freeing a session takes as long as several requests.
-        if case .open(let session) = phase { _ = transport.threads.run { withExtendedLifetime(session) {} } }
+        if case .open(let session) = phase { _ = transport.threads?.run { withExtendedLifetime(session) {} } }
         isAbandoned.store(true)
         phase = .closed
         plain = ByteBuffer()
@@ -150,9 +150,12 @@ package final class TLSHandler: ChannelDuplexHandler {
         let input = held
         held = ByteBuffer()
         phase = .working
+        guard let threads = transport.threads else {
+            return continueAfter(HandshakeStep(transport, session, input), context)
+        }
         let eventLoop = context.eventLoop
         let handler = NIOLoopBound((self, context), eventLoop: eventLoop)
-        let isAccepted = transport.threads.run(isFirst: session == nil) { [transport, isAbandoned] in
+        let isAccepted = threads.run(isFirst: session == nil) { [transport, isAbandoned] in
             // The peer may have disconnected while this step was queued. Later steps still show why.
             if session == nil && isAbandoned.load() { return eventLoop.execute { withExtendedLifetime(handler) {} } }
             let step = HandshakeStep(transport, session, input)

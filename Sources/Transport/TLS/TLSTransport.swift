@@ -3,7 +3,8 @@ import NIOCore
 /// What the connections of one kind need for TLS. See `makeHandler`.
 package struct TLSTransport: Sendable {
     package let side: TLSContext.Side
-    package let threads: HandshakeThreads
+    /// Nil computes handshakes on the event loop, which suits a client with a few connections.
+    package let threads: HandshakeThreads?
     /// The context for the next connection. Called on a handshake thread.
     package let context: @Sendable () -> TLSContext
     /// For a client: the name or address for which the server's certificate must be valid.
@@ -17,7 +18,7 @@ package struct TLSTransport: Sendable {
     package var rejected: (@Sendable (TLSRejection) -> Void)?
 
     package init(
-        _ side: TLSContext.Side, on threads: HandshakeThreads, context: @escaping @Sendable () -> TLSContext
+        _ side: TLSContext.Side, on threads: HandshakeThreads?, context: @escaping @Sendable () -> TLSContext
     ) {
         self.side = side
         self.threads = threads

@@ -45,3 +45,9 @@ def test_moonctl_agrees_with_etcdctl(server, tmp_path, trusted, is_valid):
     assert (result.returncode == 0) == is_valid, result.stderr
     patience = [] if is_valid else ["--command-timeout", "300ms"]
     assert (run([ETCDCTL_35, *patience, *arguments], env={"ETCDCTL_API": "3"}, check=False).returncode == 0) == is_valid
+
+
+def test_a_trusted_certificate_for_another_name_is_rejected(server):
+    by_name = server.secure_url.replace("127.0.0.1", "localhost")
+    result = run([moonctl_binary(), "--endpoints", by_name, "--cacert", server.directory / "root.crt", "get", "a"], check=False)
+    assert "the server's certificate is not valid for localhost" in result.stderr

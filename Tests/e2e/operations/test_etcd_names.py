@@ -163,4 +163,5 @@ def test_the_peer_port_has_a_version_page(tmp_path, binary):
     member, = start_all(members(tmp_path, 1))
     pages = [urllib.request.urlopen(url + "/version", timeout=5).read() for url in (member.peer_url, member.url)]
     member.terminate()
-    assert pages[0] == pages[1] and '"level":"warn"' not in member.log_text()
+    warnings = [line for line in member.log_text().splitlines() if '"level":"warn"' in line and "debug build" not in line]
+    assert pages[0] == pages[1] and warnings == []

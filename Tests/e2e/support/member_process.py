@@ -5,9 +5,18 @@ This module needs only the standard library, because some benchmarks run without
 
 import os
 import re
+import shlex
+import shutil
 import signal
 import subprocess
 from pathlib import Path
+
+
+def refuse_debug_build(command):
+    """Ends a benchmark whose command line starts a debug build, also behind a wrapper such as valgrind."""
+    programs = [word for word in shlex.split(str(command)) if shutil.which(word)]
+    if subprocess.run([Path(__file__).resolve().parents[3] / "scripts/refuse-debug-build.sh", *programs]).returncode:
+        raise SystemExit(1)
 
 
 def send_signal(process, number):

@@ -50,6 +50,17 @@ class Tour:
     def ctl(self, *arguments, **options):
         return run([moonctl_binary(), "--endpoints", self.address, *arguments], timeout=60, **options)
 
+    def follow(self):
+        """Types both blocks, and checks that each command prints what its comment says."""
+        plugin, commands = self.blocks
+        assert self.type(plugin) == ""
+        lines = commands.splitlines()
+        outputs = self.type("\n".join(line + "\necho ---" for line in lines)).split("---\n")
+        assert len(outputs) == len(lines) + 1
+        for line, output in zip(lines, outputs):
+            comment = line.partition("  # ")[2]
+            assert comment in output and ("Error" in output) == ("frozen" in comment), (line, output)
+
     def type(self, commands):
         """Runs commands in one shell, and returns all that they print."""
         return subprocess.run(["bash", "-c", commands], cwd=self.directory, stdout=subprocess.PIPE,

@@ -1,4 +1,5 @@
 import ArgumentParser
+import MoonraftBase
 
 /// `version`.
 struct VersionCommand: ClientCommand {
@@ -17,6 +18,7 @@ struct VersionCommand: ClientCommand {
         var output = Output()
         // etcdctl prints the same text in all of its formats.
         try VersionReport().write(format.isReadable ? format : .simple, OutputStyle(), &output)
+        if let notice = DebugBuild.notice { output.error(notice) }
         output.flush()
     }
 }

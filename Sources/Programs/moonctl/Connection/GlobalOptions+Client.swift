@@ -51,7 +51,7 @@ extension GlobalOptions {
         let isAsked = tls.trustRoots != nil || tls.identity != nil || tls.insecureSkipVerify || tls.serverName != nil
         guard isAsked || flags.insecureTransport == false else { return nil }
         do throws(ConnectError) {
-            _ = try tls.makeContext()
+            try tls.validate()
         } catch {
             throw .badArguments(error.description)
         }

@@ -144,6 +144,7 @@ final class Monitor: Sendable {
     ) -> Moonraftpb_DiagnosisReport {
         var report = record.report(historySeconds: Int64(request.historySeconds))
         report.member.version = ProductVersion.moonraft
+        if let notice = DebugBuild.notice { report.member.notes.append(notice) }
         report.member.state = statistics.message
         report.member.links = collector.peers().map { Moonraftpb_Link($0) }
         report.member.fingerprints = options.diagnosis.fingerprints()
