@@ -56,6 +56,11 @@ wait_for_background() {
     return $status
 }
 
+# $1: the directory of the programs. It prints the failures and the totals.
+test_plugins() {
+    "$1/moonraft" plugin test $(dirname plugins/*/plugin.toml) | sed -E '/^(ok |hook |$)|^\w+( +[0-9]+){3}$/d'
+}
+
 # $1: the simulator, $2: the number of seeds. Hash tables differ between processes, but the same seeds must still give the
 # same runs.
 simulate() {
@@ -131,7 +136,7 @@ case "$mode" in
         stage "debug build" scripts/build-debug.sh --build-tests
         stage "lint, documents and Python packages" wait_for_background
         stage "unit tests" scripts/test-unit.sh
-        stage plugins $debug/moonraft plugin test $(dirname plugins/*/plugin.toml)
+        stage plugins test_plugins $debug
         MOONRAFT_BIN="$PWD/$debug/moonraft" stage library scripts/watch-tests.py --brief scripts/test-library.sh
         stage simulation simulate $debug/moonraft-sim 10
         stage "end-to-end tests" end_to_end $debug --smoke
@@ -142,7 +147,7 @@ case "$mode" in
         stage "Python packages" wait_for_background
         in_background scripts/build.sh moonraft-sim
         stage chart scripts/test-chart.sh
-        stage plugins bin/moonraft plugin test $(dirname plugins/*/plugin.toml)
+        stage plugins test_plugins bin
         stage "rest of the simulator's build" wait_for_background
         # The library's users get SwiftNIO SSL unless they ask for OpenSSL, so it must pass the same tests of TLS.
         SCRATCH_PATH=.build-niossl TRAITS=NIOSSL in_background scripts/build-debug.sh --product moonctl -Xcc -O0

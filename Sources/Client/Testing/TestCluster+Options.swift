@@ -45,11 +45,28 @@ extension TestCluster {
                     throw TestClusterError("there is no plugin in \(source.path)")
                 }
                 let copy = "\(directory)/plugins/\(source.lastPathComponent)"
-                if !files.fileExists(atPath: copy) { try files.copyItem(atPath: source.path, toPath: copy) }
+                if !files.fileExists(atPath: copy) { try Self.copyContents(of: source.path, to: copy) }
                 text += "[[plugin]]\nname = \"\(source.lastPathComponent)\"\n\(plugin.binding)\n"
             }
             try Data(text.utf8).write(to: URL(filePath: "\(directory)/moonraft.toml"))
             return ["--config", "\(directory)/moonraft.toml"]
+        }
+
+        /// `FileManager.copyItem` also copies the owner and the group, and fails unless the caller may assign them.
+        private static func copyContents(of source: String, to target: String) throws {
+            let files = FileManager.default
+            try files.createDirectory(atPath: target, withIntermediateDirectories: true)
+            for path in try files.subpathsOfDirectory(atPath: source) {
+                let from = source + "/" + path
+                let to = target + "/" + path
+                switch try files.attributesOfItem(atPath: from)[.type] as? FileAttributeType {
+                case .typeDirectory: try files.createDirectory(atPath: to, withIntermediateDirectories: true)
+                case .typeSymbolicLink:
+                    try files.createSymbolicLink(
+                        atPath: to, withDestinationPath: files.destinationOfSymbolicLink(atPath: from))
+                default: try Data(contentsOf: URL(filePath: from)).write(to: URL(filePath: to))
+                }
+            }
         }
     }
 
