@@ -22,7 +22,8 @@ import time
 
 MAX_SILENCE_SECONDS = float(os.environ.get("TEST_SILENCE_SECONDS", 600))
 SWIFT_EVENT = re.compile(r"Test (?!run |case )(.+?) (started\.$|(?:with \d+ test cases? )?(?:passed|failed) after)")
-SWIFT_ROUTINE = re.compile(rb"^\S+ (Test (?!run )|Suite ).* (started\.|passed after [\d.]+ seconds\.)$")
+SWIFT_CASE = re.compile(rb"\S+ Test case passing ")
+SWIFT_ROUTINE = re.compile(rb"\S+ (Test (?!run )|Suite ).* (started\.|passed after [\d.]+ seconds\.)$")
 COUNT_SECONDS = 15
 
 IS_BRIEF = sys.argv[1] == "--brief"
@@ -56,15 +57,24 @@ class BriefOutput:
     """Takes the output of Swift tests in chunks, and returns what is worth showing."""
 
     def __init__(self):
-        self.rest, self.passed, self.counted_at = b"", 0, time.monotonic()
+        self.rest, self.passed, self.is_in_arguments = b"", 0, False
+        self.began = self.counted_at = time.monotonic()
+
+    def is_routine(self, line):
+        # The arguments of a case can span lines. After a crash, their end never comes.
+        if (self.is_in_arguments or SWIFT_CASE.match(line)) and not FAILURE.search(line.decode(errors="replace")):
+            self.is_in_arguments = not line.endswith(b" started.")
+            return True
+        self.is_in_arguments = False
+        return SWIFT_ROUTINE.match(line)
 
     def filter(self, chunk):
         *lines, self.rest = (self.rest + chunk).split(b"\n")
-        shown = [line + b"\n" for line in lines if not SWIFT_ROUTINE.match(line)]
+        shown = [line + b"\n" for line in lines if not self.is_routine(line)]
         self.passed += sum(b" Test " in line and b" passed after " in line for line in lines)
         if time.monotonic() - self.counted_at >= COUNT_SECONDS:
             self.counted_at = time.monotonic()
-            shown.append(b"%d tests have passed\n" % self.passed)
+            shown.append(b"%3d:%02d  %d tests have passed\n" % (*divmod(self.counted_at - self.began, 60), self.passed))
         return b"".join(shown)
 
 

@@ -92,14 +92,14 @@ def test_the_reason_is_shown(server, files):
 @pytest.mark.moonraft
 def test_each_mistake_has_its_cause(server, authority, files, tmp_path):
     (tmp_path / "empty").touch()
-    words = dict(files, plain=server.plain, empty=tmp_path / "empty", other=authority.issue("other")[1])
+    words = dict(files, empty=tmp_path / "empty", other=authority.issue("other")[1])
     for flags, cause in (
-            (["--endpoints", "https://{plain}", *FILES], "the server does not speak TLS"),
+            (["--cacert", "{ca}"], "the server does not speak TLS"),
             (["--cacert", "{empty}"], "empty holds no certificate in PEM format"),
             (["--cacert", "{key}"], "holds no certificate in PEM format"),
             (["--cert", "{cert}", "--key", "{cert}"], "holds no unencrypted private key"),
             (["--cert", "{cert}", "--key", "{other}"], "is not the key of the certificate")):
-        done = run([moonctl_binary(), "--endpoints", server.address, *(flag.format(**words) for flag in flags), "get", "k"],
+        done = run([moonctl_binary(), "--endpoints", server.plain, *(flag.format(**words) for flag in flags), "get", "k"],
                    check=False)
         assert done.returncode != 0 and cause in done.stderr, done.stderr
 

@@ -29,6 +29,7 @@ def test_a_failure_without_a_known_message_shows_the_last_lines(tmp_path):
 
 def test_brief_output_hides_only_tests_that_start_or_pass():
     kept = ["✘ Test b() recorded an issue", "✘ Test b() failed after 0.1 seconds with 1 issue.", "◇ Test c() staFatal error"]
-    lines = ["◇ Test a() started.", "✔ Test a() passed after 0.1 seconds.", "◇ Suite S started.", *kept]
+    lines = ["◇ Test a() started.", "✔ Test a() passed after 0.1 seconds.", "◇ Suite S started.",
+             '◇ Test case passing 1 argument text → "two', 'lines" to d(_:) started.', *kept]
     done = subprocess.run([ROOT / "scripts/watch-tests.py", "--brief", "cat"], input="\n".join(lines), capture_output=True, text=True)
     assert done.stdout.splitlines() == kept
