@@ -6,21 +6,22 @@
 run:
 	@echo "Building the server, and starting one member. On two cores, the first build takes 3 to 8 minutes."
 	@scripts/check-ports.sh config/moonraft.toml $(ARGS)
-	@scripts/install-deps.sh
+	@scripts/install-deps.sh --quick
 	@scripts/build.sh --quick moonraft
+	@echo "Starting the member. In another terminal, use etcdctl, or make moonctl and then bin/moonctl. Ctrl-C stops it."
 	exec bin/moonraft --config config/moonraft.toml $(ARGS)
 
 cluster:
 	@echo "Building the server and moonctl, and starting three members. On two cores, the first build takes 4 to 11 minutes."
 	@scripts/check-ports.sh "$${CONFIG:-config/cluster.toml}" $(ARGS)
-	@scripts/install-deps.sh
+	@scripts/install-deps.sh --quick
 	@scripts/build.sh --quick
 	exec scripts/cluster.sh $(ARGS)
 
 # The client, for a member that `make run` has started.
 moonctl:
 	@echo "Building bin/moonctl. On two cores, this takes 1 to 3 minutes after make run."
-	@scripts/install-deps.sh
+	@scripts/install-deps.sh --quick
 	@scripts/build.sh --quick moonctl
 
 # The optimised programs, in bin/.

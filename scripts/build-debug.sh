@@ -12,4 +12,4 @@ flags=(-debug-info-format none -Xcc -O2 -Xswiftc -use-ld=lld -Xswiftc -index-ign
 for flag in -whole-module-optimization -num-threads 2 -disable-batch-mode -no-emit-module-separately-wmo; do
     flags+=(-Xswiftc "$flag")
 done
-exec scripts/swift-build.sh --scratch-path "${SCRATCH_PATH:-.build-debug}" "${flags[@]}" "$@"
+exec scripts/swift-build.sh --scratch-path "${SWIFT_BUILD_SCRATCH_PATH:-.build-debug}" "${flags[@]}" "$@"

@@ -21,9 +21,12 @@ esac
 # Taken before the build, so that an edit during the build makes its result outdated.
 sources="$(find Package.swift Sources -type f -print0 | LC_ALL=C sort -z | xargs -0 sha256sum | sha256sum)"
 
+# The first build writes Package.resolved, so this part is taken afterwards.
+inputs() { { echo "$sources" && swift --version 2>&1 && cat Package.resolved 2>&1; } | sha256sum || true; }
+
 optimised_is_current() {
     for program in "${programs[@]}"; do
-        [ -x ".build-release/release/$program" ] && grep -qsFx "$sources" ".build-release/$program.sources" || return 1
+        [ -x ".build-release/release/$program" ] && grep -qsFx "$(inputs)" ".build-release/$program.sources" || return 1
     done
 }
 
@@ -36,7 +39,7 @@ build_optimised() {
 
     for program in "${programs[@]}"; do rm -f ".build-release/$program.sources"; done
     scripts/swift-build.sh --configuration release --static-swift-stdlib --scratch-path .build-release "${selection[@]}"
-    for program in "${programs[@]}"; do echo "$sources" >".build-release/$program.sources"; done
+    for program in "${programs[@]}"; do inputs >".build-release/$program.sources"; done
 }
 
 # $1: the directory that has the programs.

@@ -7,15 +7,18 @@ set -euo pipefail
 file="$1"
 shift
 
-if [[ "$* ${!MOONRAFT_@} ${!ETCD_@}" =~ listen|LISTEN|config|CONFIG ]]; then
-    # They may replace the addresses of the file.
-    settings="$({ echo "$*" && env; } | grep -ioE '(--|^MOONRAFT_|^ETCD_)[a-z._-]*listen[a-z_-]*[= ][^ ]+' || true)"
-else
-    settings="$(sed -nE 's/#.*//; /^(listen|peer-urls|client-urls) *=/p' "$file")"
-fi
+# The arguments and the variables of the server, one on each line.
+given="$(sed -E 's/(^| )-/\n-/g' <<<"$*" && { env | grep -E '^(MOONRAFT|ETCD)_' || true; })"
+! grep -qE '^(--?(help|h|version|config|config-file)\b|(MOONRAFT|ETCD)_CONFIG)' <<<"$given" || exit 0
+
+# $1: client or peer. Its listeners are those that are given, or else those of the file.
+listeners() {
+    grep -iE "^[^= ]*(listen.$1|$1s.listen)(.urls)?[= ]" <<<"$given" ||
+        sed -nE "s/#.*//; /^$1-urls *=/p; /^\[$1s\]/,/^\[/{/^listen *=/p}" "$file"
+}
 
 used=()
-for address in $(grep -oP 'https?://\K[\w.-]+:\d+' <<<"$settings" | sort -u); do
+for address in $({ listeners client && listeners peer; } | grep -oP 'https?://\K[\w.-]+:\d+' | sort -u); do
     if timeout 1 bash -c ': </dev/tcp/${0%:*}/${0#*:}' "$address" 2>/dev/null; then used+=("$address"); fi
 done
 [ ${#used[@]} -gt 0 ] || exit 0

@@ -44,19 +44,24 @@ while read -r name urls; do
     echo "$name  clients $urls  log $data/$name.log  process $!"
 done <<<"$members"
 echo "endpoints: $endpoints"
-echo "try: moonctl --endpoints $endpoints endpoint status -w table"
+# In a clone or an unpacked archive, moonctl is not on the PATH.
+moonctl=moonctl
+[ "$root/bin" != "$(dirname "$server")" ] || moonctl="$(realpath --relative-base="$OLDPWD" "$root/bin/moonctl")"
+echo "try: $moonctl --endpoints $endpoints endpoint status -w table"
 echo "Ctrl-C stops all members."
 
 # A member that ends is reported, and the others go on, as a cluster should. `wait -n` would miss the second of two that a
 # signal ends at the same time.
 status=0
 while ((${#names[@]})); do
-    sleep 0.2
-    [ -z "$signal_status" ] || exit "$signal_status"
+    # Otherwise bash would report a killed member too, with its whole command line.
+    { sleep 0.2; } 2>/dev/null
+    [ -z "$signal_status" ] || { echo "Stopping the members. Their data stay in $data." && exit "$signal_status"; }
     for pid in "${!names[@]}"; do
         ! kill -0 "$pid" 2>/dev/null || continue
         code=0
         wait "$pid" || { code=$? && status=1; }
+        [ $code -ne 137 ] || echo "${names[$pid]} was killed. The other members keep running."
         echo "${names[$pid]} ended with code $code; the end of $data/${names[$pid]}.log:"
         tail -n 3 "${names[$pid]}.log" | sed 's/^/    /'
         unset "names[$pid]"

@@ -3,6 +3,7 @@
 # cannot install them, one message names them all.
 #
 #   install-deps.sh             what building and running needs
+#   install-deps.sh --quick     the same for a debug build, which can do without the console's charts
 #   install-deps.sh --smoke     that, and what `make test` needs
 #   install-deps.sh --test      what all end-to-end tests need besides, with Prometheus in .build-prometheus, etcd 3.4 in
 #                               .build-etcd, rsyslog in .build-rsyslog, and proxies in .build-nginx and .build-haproxy
@@ -19,9 +20,8 @@ declare -A libraries=(
     [liblua5.4-dev]=lua5.4/lua.h [liblmdb-dev]=lmdb.h [libnghttp2-dev]=nghttp2/nghttp2.h [libpcre2-dev]=pcre2.h
     [zlib1g-dev]=zlib.h [libzstd-dev]=zstd.h [libcrypt-dev]=crypt.h [libssl-dev]=openssl/ssl.h
     [libcurl4-openssl-dev]=curl/curl.h [libexpat1-dev]=expat.h [libyaml-dev]=yaml.h [liblz4-dev]=lz4.h [g++]=string)
-# Without it, the console has no charts.
-optional=libjs-dygraphs
-build=("${!libraries[@]}" git ca-certificates $optional)
+charts=libjs-dygraphs
+build=("${!libraries[@]}" git ca-certificates $charts)
 smoke=(python3 python3-venv openssl tzdata)
 # etcdctl 3.4; etcd and etcdctl 3.5 come from PyPI. PostgreSQL is for the tests with Patroni, tzdata for policies that ask
 # for the time of day, and Chromium with the tools of its certificate store for the console. The libraries are for rsyslog and logrotate.
@@ -32,9 +32,11 @@ packing=(debhelper python3)
 # The images take their authorities, OpenSSL's settings and the time zones from this system.
 image=(umoci binutils ca-certificates openssl tzdata)
 
+optional=
 case "${1:-}" in
     "") wanted=("${build[@]}") ;;
-    --smoke) wanted=("${build[@]}" "${smoke[@]}") ;;
+    --quick) wanted=("${build[@]}") optional=$charts ;;
+    --smoke) wanted=("${build[@]}" "${smoke[@]}") optional=$charts ;;
     --package) wanted=("${packing[@]}") ;;
     --image) wanted=("${image[@]}") ;;
     --test) wanted=("${test[@]}") ;;
@@ -66,6 +68,7 @@ is_present() {
         git | python3 | openssl | curl) command -v "$1" >/dev/null ;;
         python3-venv) python3 -c 'import ensurepip' 2>/dev/null ;;
         ca-certificates) [ -d /etc/ssl/certs ] ;;
+        $charts) [ -e /usr/share/javascript/dygraphs/dygraph.min.js ] ;;
         tzdata) [ -e /usr/share/zoneinfo/Europe ] ;;
         *) [ -n "${libraries[$1]:-}" ] && has_header "${libraries[$1]}" ;;
     esac
@@ -88,16 +91,16 @@ install_missing() {
     for package in $(printf '%s\n' "$@" | sort); do
         is_present "$package" && continue
         missing+=("$package")
-        [ "$package" = $optional ] || required+=("$package")
+        [ "$package" = "$optional" ] || required+=("$package")
     done
-    # Nobody should have to type a password only for the optional package.
-    [ ${#required[@]} -gt 0 ] || { [ ${#missing[@]} -gt 0 ] && [ "$(id -u)" -eq 0 ]; } || return 0
+    [ ${#missing[@]} -gt 0 ] || return 0
 
-    if command -v apt-get >/dev/null && { [ "$(id -u)" -eq 0 ] || command -v sudo >/dev/null; }; then
+    # Nobody should have to type a password only for the optional package.
+    if command -v apt-get >/dev/null && { [ "$(id -u)" -eq 0 ] || { [ ${#required[@]} -gt 0 ] && command -v sudo >/dev/null; }; }; then
         echo "Installing these packages with apt: ${missing[*]}"
         install "${missing[@]}" && return
     fi
-    [ ${#required[@]} -gt 0 ] || return 0
+    [ ${#required[@]} -gt 0 ] || { echo "The console will have no charts, because $charts is not installed." && return; }
     command -v apt-get >/dev/null ||
         fail "Some libraries or programs are missing. Install your system's equivalents of these Debian packages:" "    ${required[*]}"
     fail "Some packages are missing, and could not be installed. Run this as root, and then try again:" \

@@ -2,6 +2,7 @@
 # Fails if a program is a debug build of Moonraft, which nobody should measure or ship. Any other program passes.
 #
 #   refuse-debug-build.sh PROGRAM...
+unset ${!MOONCTL_@} ${!MOONRAFT_@} ${!ETCD@}
 for program; do
     case "$(basename "$program")" in
         moonctl) said="$("$program" version 2>&1)" ;;

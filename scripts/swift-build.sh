@@ -2,7 +2,7 @@
 # `swift build` with the same arguments for the compiler each time, so that it compiles only what has changed. It reports
 # its progress in one line every few seconds, and passes warnings and errors on.
 #
-#   TRAITS   the traits of the package. By default, moonctl uses the system's OpenSSL, as the server does
+#   SWIFT_BUILD_TRAITS   the traits of the package. By default, moonctl uses the system's OpenSSL, as the server does
 set -uo pipefail
 
 # SwiftPM passes the package's traits in the order of a hash table (findings/traits-rebuild-everything.sh), and it adds a
@@ -20,7 +20,7 @@ ignored=(_ OLDPWD SHLVL ARGS SUITE MAKEFLAGS MAKELEVEL MAKEOVERRIDES MAKE_TERMER
 report_seconds=15
 routine='^(\[[0-9]+/[0-9]+\] |(Fetch|Comput|Updat)(ing|ed) |(Creating w|W)orking copy |Building for |remark: Incremental compilation|$)'
 # SwiftPM's warnings about stray files in other packages.
-routine+="|^warning: 'swift-.* are unhandled;|^ +/.*/checkouts/.*\.txt$"
+routine+="|^warning: 'swift-.* are unhandled;|^ +/.*/checkouts/[^ ]*$"
 
 # The compiler works on a whole module at a time, and SwiftPM prints nothing meanwhile.
 running_modules() {
@@ -29,7 +29,7 @@ running_modules() {
 }
 
 show_progress() {
-    local line= part status modules step="fetching the Swift packages" reported=$SECONDS
+    local line= part status modules step="resolving the Swift packages, and planning the build" reported=$SECONDS
     while IFS= read -r -t 1 part; status=$?; line+=$part; ((status != 1)); do
         if ((status == 0)); then
             [[ "$line" =~ $routine ]] || echo "$line"
@@ -44,5 +44,5 @@ show_progress() {
     [ -z "$line" ] || echo "$line"
 }
 
-env "${ignored[@]/#/--unset=}" swift build --no-color-diagnostics --traits "${TRAITS:-Metrics,OpenSSL,Tracing}" "$@" 2>&1 |
+env "${ignored[@]/#/--unset=}" swift build --no-color-diagnostics --traits "${SWIFT_BUILD_TRAITS:-Metrics,OpenSSL,Tracing}" "$@" 2>&1 |
     show_progress

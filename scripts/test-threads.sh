@@ -6,7 +6,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 reports="$PWD/.build-tsan/reports"
-SCRATCH_PATH=.build-tsan scripts/build-debug.sh --build-tests --sanitize=thread
+SWIFT_BUILD_SCRATCH_PATH=.build-tsan scripts/build-debug.sh --build-tests --sanitize=thread
 rm -rf "$reports"
 mkdir "$reports"
 

@@ -150,7 +150,8 @@ case "$mode" in
         stage plugins test_plugins bin
         stage "rest of the simulator's build" wait_for_background
         # The library's users get SwiftNIO SSL unless they ask for OpenSSL, so it must pass the same tests of TLS.
-        SCRATCH_PATH=.build-niossl TRAITS=NIOSSL in_background scripts/build-debug.sh --product moonctl -Xcc -O0
+        SWIFT_BUILD_SCRATCH_PATH=.build-niossl SWIFT_BUILD_TRAITS=Metrics,NIOSSL,Tracing \
+            in_background scripts/build-debug.sh --product moonctl -Xcc -O0
         stage simulation simulate bin/moonraft-sim 200
         stage "end-to-end tests" end_to_end bin -m "not long"
         stage "rest of the build with SwiftNIO SSL" wait_for_background

@@ -8,6 +8,13 @@ package struct TLSCiphers: Sendable, Equatable {
 
     package init() {}
 
+    /// The defaults, followed by the older suites of AES that the operator of a server may have chosen.
+    package static var forAnyServer: TLSCiphers {
+        var ciphers = TLSCiphers()
+        ciphers.upTo12 = ["ECDHE+AESGCM", "ECDHE+CHACHA20", "ECDHE+AES", "kRSA+AESGCM", "kRSA+AES"]
+        return ciphers
+    }
+
     /// Names of etcd's list that lack the hash at their end (client/pkg/tlsutil/cipher_suites.go).
     private static let shortNames = [
         "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305": "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256",

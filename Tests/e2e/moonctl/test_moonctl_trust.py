@@ -51,3 +51,13 @@ def test_a_trusted_certificate_for_another_name_is_rejected(server):
     by_name = server.secure_url.replace("127.0.0.1", "localhost")
     result = run([moonctl_binary(), "--endpoints", by_name, "--cacert", server.directory / "root.crt", "get", "a"], check=False)
     assert "the server's certificate is not valid for localhost" in result.stderr
+
+
+def test_a_server_that_offers_only_an_older_cipher_suite_is_reached(server, tmp_path):
+    files = server.directory
+    older = Server(tmp_path, flags=["--cert-file", str(files / "chain.crt"), "--key-file", str(files / "server.key"),
+                                    "--tls-max-version", "TLS1.2", "--cipher-suites", "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA"])
+    secure_url = "https://127.0.0.1:%d" % free_port()
+    older.flags += ["--listen-client-urls", older.url + "," + secure_url]
+    older.start()
+    assert run([moonctl_binary(), "--endpoints", secure_url, "--cacert", files / "root.crt", "put", "a", "b"]).stdout == "OK\n"

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import socket
 import subprocess
@@ -35,13 +36,15 @@ class Clone:
     """The Makefile and its scripts, for a user who is not root, with free ports and without a real compiler."""
 
     def __init__(self, directory):
-        self.root, self.port = directory, free_port()
+        self.root, self.port, self.peer_port = directory, free_port(), free_port()
         shutil.copy(ROOT / "Makefile", directory)
         shutil.copytree(ROOT / "scripts", directory / "scripts")
         self.write("Package.swift", "")
         self.write("Sources/main.swift", "print(1)")
         config = (ROOT / "config/moonraft.toml").read_text()
-        self.write("config/moonraft.toml", config.replace("2379", str(self.port)).replace("2380", str(free_port())))
+        self.write("config/moonraft.toml", config.replace("2379", str(self.port)).replace("2380", str(self.peer_port)))
+        # Every library counts as installed.
+        self.tool("dpkg-query", "printf installed")
         self.tool("swift", SWIFT)
         self.tool("id", "echo 1000")
         self.tool("sudo", "exit 1")
@@ -92,6 +95,9 @@ def test_make_run_starts_the_optimised_build_only_while_it_is_current(clone):
     clone.write("Sources/main.swift", "print(1)")
     assert clone.make("run")[1].endswith("the release program runs\n")
 
+    clone.write("Package.resolved", "other versions")
+    assert clone.make("run")[1].endswith("the debug program runs\n")
+
 
 def test_a_failed_build_shows_its_error_and_is_not_current(clone):
     clone.make("build")
@@ -114,7 +120,7 @@ def test_missing_libraries_are_named_in_one_command_before_the_build(clone):
     clone.tool("clang", "! grep -qE 'lmdb|lz4'")
     succeeded, output = clone.make("run")
     assert not succeeded and clone.builds == []
-    assert "apt-get install libjs-dygraphs liblmdb-dev liblz4-dev\n" in output
+    assert re.search("apt-get install (libjs-dygraphs )?liblmdb-dev liblz4-dev\n", output), output
 
 
 def test_libraries_from_elsewhere_need_no_root(clone):
@@ -133,6 +139,9 @@ def test_a_port_in_use_is_reported_before_the_build_unless_a_setting_moves_it(cl
         assert not clone.make("run", "ARGS=--listen-peer-urls " + used)[0]
         assert clone.make("run", "ARGS=--listen-client-urls " + free)[0]
         assert clone.make("run", ETCD_LISTEN_CLIENT_URLS=free)[0]
+        assert not clone.make("run", "ARGS=--data-dir /tmp/config")[0]
+    with socket.create_server(("127.0.0.1", clone.peer_port)):
+        assert not clone.make("run", "ARGS=--clients.listen=" + free)[0]
 
 
 def test_only_a_debug_build_says_that_it_is_slow(server):

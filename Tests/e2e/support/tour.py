@@ -59,7 +59,7 @@ class Tour:
         assert len(outputs) == len(lines) + 1
         for line, output in zip(lines, outputs):
             comment = line.partition("  # ")[2]
-            assert comment in output and ("Error" in output) == ("frozen" in comment), (line, output)
+            assert comment.removeprefix("fails: ") in output and ("Error" in output) == comment.startswith("fails: "), (line, output)
 
     def type(self, commands):
         """Runs commands in one shell, and returns all that they print."""

@@ -40,8 +40,7 @@ export function showOverview() {
   const states = latest ? latest.members.flatMap((member) => member.state ?? []) : [cluster.figures ?? []].flat();
   const local = viewer.isAdministrator ? `This member only. ${diagnosis.problem}` : "This member only. An administrator sees the whole cluster.";
   setText(byID("scope"), latest ? diagnosis.scope : local);
-  setText(byID("diagnosis-notes"), latest?.notes?.join(" ") ?? "");
-  byID("diagnosis-notes").hidden = !latest?.notes;
+  showNotes(latest?.notes ?? []);
   byID("doctor").hidden = !latest;
   byID("past").hidden = !past;
   if (latest) showFindings(latest.findings ?? []);
@@ -57,6 +56,17 @@ byID("span").addEventListener("change", (event) => {
   diagnosis.span = Number(event.target.value);
   diagnosis.start();
 });
+
+function showNotes(notes) {
+  const list = byID("diagnosis-notes");
+  list.hidden = notes.length === 0;
+  if (list.dataset.shown === notes.join()) return;
+  list.dataset.shown = notes.join();
+  // A debug build makes every figure on the page misleading, so its note stands out.
+  const mark = (note) => note.includes("debug build") && [badge("Debug build", "warn"), " "];
+  const withCode = (note) => note.split("`").map((part, index) => (index % 2 ? element("code", {}, part) : part));
+  replace(list, notes.map((note) => element("p", {}, mark(note), withCode(note))));
+}
 
 function showFindings(findings) {
   const list = byID("findings");

@@ -12,6 +12,7 @@
         init(_ options: TLSOptions, applicationProtocol: String) throws(ConnectError) {
             var inputs = TLSContext.Options(.client)
             inputs.protocols = [applicationProtocol]
+            inputs.ciphers = .forAnyServer
             inputs.verifiesPeer = !options.insecureSkipVerify
             if let roots = options.trustRoots { inputs.authorities = try roots.bytes(ifEmpty: roots.lacksCertificate) }
             if let identity = options.identity {
