@@ -4,7 +4,7 @@
 
 # One member, or three, from the debug build. If `make build` has been run on the same sources, they use its programs.
 run:
-	@echo "Building the server, and starting one member. On two cores, the first build takes 3 to 8 minutes."
+	@echo "Building the server, and starting one member. On two cores, the first build takes 2 to 7 minutes."
 	@scripts/check-ports.sh config/moonraft.toml $(ARGS)
 	@scripts/install-deps.sh --quick
 	@scripts/build.sh --quick moonraft
@@ -12,7 +12,7 @@ run:
 	exec bin/moonraft --config config/moonraft.toml $(ARGS)
 
 cluster:
-	@echo "Building the server and moonctl, and starting three members. On two cores, the first build takes 4 to 11 minutes."
+	@echo "Building the server and moonctl, and starting three members. On two cores, the first build takes 3 to 9 minutes."
 	@scripts/check-ports.sh "$${CONFIG:-config/cluster.toml}" $(ARGS)
 	@scripts/install-deps.sh --quick
 	@scripts/build.sh --quick
@@ -26,7 +26,7 @@ moonctl:
 
 # The optimised programs, in bin/.
 build:
-	@echo "Building the optimised server and moonctl. On two cores, the first build takes 12 to 30 minutes."
+	@echo "Building the optimised server and moonctl. On two cores, the first build takes 10 to 27 minutes."
 	@scripts/install-deps.sh
 	@scripts/build.sh
 
@@ -59,19 +59,19 @@ check-library:
 
 # Lint and unit tests. With SUITE, only the tests that match, and the lint of the changed files: make check SUITE=LeaseTests
 check:
-	@echo "Running the lint and the unit tests. On two cores, the first run takes 10 to 20 minutes with its build."
+	@echo "Running the lint and the unit tests. On two cores, the first run takes 9 to 20 minutes with its build."
 	@scripts/install-deps.sh --smoke
 	@scripts/test.sh --check "$$SUITE"
 
 test:
 	@echo "Making the debug build, and running the lint, the unit tests, the tests of the plugins and of the library, a few"
-	@echo "simulations and the smoke tests with real clients. On two cores, the first run takes 15 to 30 minutes."
+	@echo "simulations and the smoke tests with real clients. On two cores, the first run takes 12 to 25 minutes."
 	@scripts/install-deps.sh --smoke
 	@scripts/test.sh
 
 test-release:
 	@echo "Making the optimised build, and running the tests of the Helm chart, 200 simulations and all end-to-end tests."
-	@echo "They need Chromium and PostgreSQL, among others. On two cores, the first run takes 25 to 50 minutes."
+	@echo "They need Chromium and PostgreSQL, among others. On two cores, the first run takes 22 to 45 minutes."
 	@scripts/install-deps.sh
 	@scripts/install-deps.sh --test
 	@scripts/test.sh --release

@@ -19,8 +19,8 @@ ignored=(_ OLDPWD SHLVL ARGS SUITE MAKEFLAGS MAKELEVEL MAKEOVERRIDES MAKE_TERMER
 
 report_seconds=15
 routine='^(\[[0-9]+/[0-9]+\] |(Fetch|Comput|Updat)(ing|ed) |(Creating w|W)orking copy |Building for |remark: Incremental compilation|$)'
-# SwiftPM's warnings about stray files in other packages.
-routine+="|^warning: 'swift-.* are unhandled;|^ +/.*/checkouts/[^ ]*$"
+# Warnings about stray files in other packages, and the linker's about a function of Foundation.
+routine+="|libFoundationEssentials.*mktemp' is dangerous|^warning: 'swift-.* are unhandled;|^ +/.*/checkouts/[^ ]*$"
 
 # The compiler works on a whole module at a time, and SwiftPM prints nothing meanwhile.
 running_modules() {
