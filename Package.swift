@@ -274,7 +274,8 @@ let package = Package(
         .target(
             name: "MoonraftPluginHost",
             dependencies: [
-                "MoonraftAdminWire", "MoonraftBase", "MoonraftKVCodec", "MoonraftLogging", "MoonraftMVCC",
+                "MoonraftAdminWire", "MoonraftBase", "MoonraftDisk", "MoonraftKVCodec", "MoonraftLogging",
+                "MoonraftMVCC",
                 "MoonraftMetrics", "MoonraftNode", "MoonraftPluginRuntime", "MoonraftPluginSinks", "MoonraftRPC",
                 "MoonraftReplica", "MoonraftStateMachine", "MoonraftText", "MoonraftThreads", "MoonraftWire", deque,
                 logging, nio,

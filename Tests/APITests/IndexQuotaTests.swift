@@ -130,19 +130,63 @@ import Testing
         }
     }
 
+    private func fillWithTombstones(_ served: ServedNode, versions: Int = 1) {
+        for first in stride(from: 0, to: 20_000, by: 100) where served.node.store.indexQuotaUse < 150_000 {
+            for _ in 0..<versions { #expect(putShortKeys(first..<first + 100, served) == .ok) }
+        }
+        #expect(served.delete("k/", to: "k0") == .ok)
+    }
+
+    private func disarm(_ served: ServedNode) -> RPCStatus {
+        let request = Etcdserverpb_AlarmRequest.with {
+            $0.action = .deactivate
+            $0.memberID = served.node.memberID.rawValue
+            $0.alarm = .nospace
+        }
+        return served.call(.alarm, request.encoded)
+    }
+
+    @Test func tombstonesThatTheNextQuotaCompactionFreesRaiseNoAlarm() throws {
+        func configure(_ node: inout NodeOptions) {
+            node.store.indexQuotaBytes = 200_000
+            node.replica.quotaCompaction = .init(percent: 50, retention: 0)
+        }
+        try withNode(options: { $0.maxSpaceWait = .milliseconds(50) }, node: configure) { served in
+            // The first compaction begins a pause, during which the tombstones fill the index.
+            #expect(served.write("long" + String(repeating: "x", count: 80_000)) == .ok)
+            #expect(eventually { served.node.store.compactRevision > 0 })
+            fillWithTombstones(served)
+            _ = served.write("new")
+            #expect(served.delete("long", to: "lonh") == .ok)
+            #expect(!served.node.status.hasNoSpaceAlarm)
+        }
+    }
+
+    @Test func aDeleteBeyondTheMemoryIsRejectedButItsPartsAreServed() throws {
+        try withNode(node: { $0.memory = .init(bytes: 128 << 20) }) { served in
+            let long = String(repeating: "x", count: 1 << 20)
+            for number in 10..<42 { #expect(served.write("k/\(number)" + long) == .ok) }
+            let status = served.delete("k/", to: "k0")
+            #expect(status.reason == .tooCostly && status.message.contains("at least 2 parts"))
+            #expect(served.node.store.keyCount == 32)
+            #expect(served.delete("k/", to: "k/36") == .ok)
+            #expect(served.delete("k/", to: "k0") == .ok)
+        }
+    }
+
     /// With nine versions, the delete doubles each history.
-    @Test(arguments: [1, 9]) func aLargeDeleteStopsOnlyNewKeysUntilItIsCompacted(versions: Int) throws {
+    @Test(arguments: [1, 9]) func anIndexFullOfTombstonesRaisesTheAlarmUntilItIsCompacted(versions: Int) throws {
         try withSmallIndex { served in
             let store = served.node.store
             #expect(served.write("other") == .ok)
-            for first in stride(from: 0, to: 20_000, by: 100) where store.indexQuotaUse < 150_000 {
-                for _ in 0..<versions { #expect(putShortKeys(first..<first + 100, served) == .ok) }
-            }
-            #expect(served.delete("k/", to: "k0") == .ok)
-            #expect(served.write("new") == .noSpace)
+            fillWithTombstones(served, versions: versions)
             #expect(served.write("other") == .ok)
+            #expect(served.write("new") == .noSpace)
+            #expect(eventually { served.node.status.hasNoSpaceAlarm })
 
+            #expect(served.delete("other", to: "p") == .ok)
             #expect(served.call(.compact, Encoded.compaction(store.currentRevision)) == .ok)
+            #expect(disarm(served) == .ok)
             #expect(served.write("new") == .ok)
             #expect(eventually { store.indexUseWithoutTombstones == store.indexBytesInUse })
         }
@@ -173,20 +217,15 @@ import Testing
 
     @Test func aFullIndexRaisesTheAlarmUntilKeysAreDeletedAndCompacted() throws {
         try withSmallIndex { served in
-            let disarm = Etcdserverpb_AlarmRequest.with {
-                $0.action = .deactivate
-                $0.memberID = served.node.memberID.rawValue
-                $0.alarm = .nospace
-            }
             #expect(fill(served, keyBytes: 500) == .noSpace)
             #expect(eventually { served.node.status.hasNoSpaceAlarm })
-            #expect(served.call(.alarm, disarm.encoded) == .ok)
+            #expect(disarm(served) == .ok)
             #expect(served.write("new") == .noSpace)
             #expect(eventually { served.node.status.hasNoSpaceAlarm })
 
             #expect(served.delete("k/", to: "k0") == .ok)
             #expect(served.call(.compact, Encoded.compaction(served.node.store.currentRevision)) == .ok)
-            #expect(served.call(.alarm, disarm.encoded) == .ok)
+            #expect(disarm(served) == .ok)
             for key in ["first", "second", "third"] { #expect(served.write(key) == .ok) }
         }
     }

@@ -53,6 +53,13 @@ import Testing
         #expect(cost(Txn(then: [.get(Get("k", "l", revision: revision))])).limited.responseBytes > keys * 100)
     }
 
+    @Test func aDeleteNeedsMemoryForTheKeysOfOneBranchButNotForTheirValues() {
+        let delete = Operation.delete(Delete("k", "l"))
+        let bytes = cost(Txn(then: [delete])).deleteBytes
+        #expect((keys * 170..<keys * 190).contains(bytes))
+        #expect(cost(Txn(then: [delete], else: [delete])).deleteBytes == bytes)
+    }
+
     @Test func oneDeleteIsFreeButSearchingItsRangeAgainIsNot() {
         let delete = Operation.delete(Delete("k", "l"))
         #expect(cost(Txn(then: [delete])).limited.steps == 0 && cost(Txn(then: [delete])).unlimitedSteps > keys)

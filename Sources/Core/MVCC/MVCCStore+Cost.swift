@@ -32,7 +32,7 @@ package struct OperationCost: Equatable, Sendable {
 /// What a walk through a range meets.
 private struct Extent {
     /// What is added up for each key.
-    enum Size { case nothing, key, record }
+    enum Size { case nothing, keyLength, key, record }
 
     var leaves = 0
     /// The keys that the walk examines. At an old revision these include the deleted ones.
@@ -47,6 +47,11 @@ private struct Extent {
     private static let overheadBytes = 32
 
     mutating func add(_ place: LeafPlace, at revision: Int64?, _ size: Size) {
+        if size == .keyLength {
+            keys += 1
+            bytes += place.leaf.keyLength(place.position)
+            return
+        }
         let entry = place.entry
         var count = Int(entry.recordSize)
         if let revision, entry.modMain > revision {
@@ -103,12 +108,12 @@ extension MVCCStore {
         }
     }
 
-    /// The steps in which a delete finds its keys, and the number of these keys. Deleted keys cost steps until they are
-    /// compacted.
-    package func search(for delete: DeleteRangeRequestView) -> (steps: Int, keys: Int) {
-        if delete.rangeEnd.isEmpty { return (OperationCost.searchSteps, 1) }
-        let extent = extent(delete.key, delete.rangeEnd, .nothing, maxSteps: .max)
-        return (extent.walkSteps - extent.entries, extent.keys)
+    /// The steps in which a delete finds its keys, and the number and length of these keys. Deleted keys cost steps until
+    /// they are compacted.
+    package func search(for delete: DeleteRangeRequestView) -> (steps: Int, keys: Int, keyBytes: Int) {
+        if delete.rangeEnd.isEmpty { return (OperationCost.searchSteps, 1, delete.key.count) }
+        let extent = extent(delete.key, delete.rangeEnd, .keyLength, maxSteps: .max)
+        return (extent.walkSteps - extent.entries, extent.keys, extent.bytes)
     }
 
     /// - Parameter revision: nil for the current one.

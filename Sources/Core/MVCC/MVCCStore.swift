@@ -109,7 +109,7 @@ import Synchronization
 
     /// ``indexQuotaUse`` without the memory that deletes have added. Any thread.
     ///
-    /// Deletes are never rejected, and can double an index of short keys. That must not stop updates or raise the alarm.
+    /// Deletes are never rejected, and can double an index of short keys. That alone must not stop updates.
     package var indexUseWithoutTombstones: Int { publishedIndexUseWithoutTombstones.load(ordering: .relaxed) }
 
     /// Whether only deletes have taken the index beyond its quota. It must get no new keys then, which bounds the tombstones.

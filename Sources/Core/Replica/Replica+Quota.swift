@@ -66,6 +66,8 @@ extension Replica {
         backend.disk.review(raft, participation, liveness)
     }
 
+    package var expectsCompaction: Bool { isCompacting || backend.canCompactForQuota(machine) }
+
     var exhaustedStorage: StorageUse? { .exhausted(of: machine, pendingBytes: pendingBytes) }
 }
 
@@ -90,7 +92,7 @@ extension StorageUse {
     /// What has caused a NOSPACE alarm of this member; nil if it has no quota.
     static func exhausted(of machine: StateMachine, pendingBytes: Int) -> StorageUse? {
         let store = machine.store
-        if store.isIndexFull {
+        if store.isIndexFull || store.isIndexFullOfTombstones {
             return StorageUse(
                 bytes: Int64(store.indexQuotaUse), quota: Int64(store.configuration.indexQuotaBytes), isIndex: true)
         }

@@ -12,6 +12,9 @@ package struct RequestCost: Equatable, Sendable {
     /// large deletes.
     package var unlimitedSteps = 0
 
+    /// The memory that each member needs to apply its deletes of ranges. Keys in several of the ranges count for each.
+    package var deleteBytes = 0
+
     /// The most bytes that it adds to the database (``QuotaCost``); 0 if it is allowed without space.
     package var quotaBytes: Int64 = 0
     /// What it adds to the key index; nil unless the caller has asked.
@@ -78,15 +81,17 @@ package struct RequestCost: Equatable, Sendable {
             limited.steps += store.steps(of: compare, maxSteps: maxSteps - limited.steps)
         }
         let isNested = exchange(&isInTransaction, with: true)
-        let before = (limited: limited, quotaBytes: quotaBytes)
+        let before = (limited: limited, quotaBytes: quotaBytes, deleteBytes: deleteBytes)
         for operation in txn.success where limited.steps <= maxSteps { add(operation, store, maxSteps) }
-        let afterSuccess = (limited: limited, quotaBytes: quotaBytes)
+        let afterSuccess = (limited: limited, quotaBytes: quotaBytes, deleteBytes: deleteBytes)
         // As in etcd, only the larger branch counts towards the quota.
         quotaBytes = before.quotaBytes
+        deleteBytes = before.deleteBytes
         // The work of nested branches adds up. Otherwise the estimate itself could take `maxSteps` for each of thousands.
         if !isNested { limited = before.limited }
         for operation in txn.failure where limited.steps <= maxSteps { add(operation, store, maxSteps) }
         quotaBytes = max(quotaBytes, afterSuccess.quotaBytes)
+        deleteBytes = max(deleteBytes, afterSuccess.deleteBytes)
         limited.steps = max(limited.steps, afterSuccess.limited.steps)
         limited.responseBytes = max(limited.responseBytes, afterSuccess.limited.responseBytes)
         if isNested { limited.steps += (limited.responseBytes - before.limited.responseBytes) / Self.movedBytesPerStep }
@@ -118,6 +123,9 @@ package struct RequestCost: Equatable, Sendable {
     private static let movedBytesPerStep = 256
     private static let rewriteFactor = 4
     private static let minRewriteSteps = 16_384
+    /// Measured: the change, the event, the pending record and the version in the index, in arrays that grow by doubling.
+    /// The event and the record also hold a copy of the key each.
+    private static let deletedKeyBytes = 170
 
     private mutating func add(_ delete: DeleteRangeRequestView, _ store: MVCCStore) {
         let search = store.search(for: delete)
@@ -125,6 +133,7 @@ package struct RequestCost: Equatable, Sendable {
         limited.steps += min(search.steps, widestSearch)
         unlimitedSteps += max(0, search.steps - widestSearch) + search.keys * OperationCost.writeSteps
         widestSearch = max(widestSearch, search.steps)
+        if !delete.rangeEnd.isEmpty { deleteBytes += search.keys * Self.deletedKeyBytes + 2 * search.keyBytes }
         guard delete.prevKV else { return }
         let bytes = store.total(key: delete.key, rangeEnd: delete.rangeEnd).bytes
         limited.responseBytes += bytes

@@ -43,6 +43,14 @@ package struct MemoryBudget: Equatable, Sendable {
         return bytes / 8 + (unused > 0 ? unused / 2 : max(unused, -bytes / 32))
     }
 
+    /// What one delete may need while it is applied. That is brief and large writes wait meanwhile, so it borrows all that the
+    /// program and the index leave. Some is always granted, because only deletes can shrink the index.
+    package func delete(indexBytesInUse: Int) -> Int {
+        // No member runs in less, whatever its budget says.
+        let total = max(bytes, 128 << 20)
+        return max(total - total / 16 - (32 << 20) - indexBytesInUse, total / 16)
+    }
+
     // MARK: Limits within the parts
 
     /// Beyond this much of ``maxBacklog``, large writes wait.

@@ -51,6 +51,7 @@ package final class PluginThread: Sendable {
     private let node: Node
     private let sharedFeeds: SharedFeeds
     private let sinkDirectory: String
+    private let reserve: AuditReserve
     private let times: WriteTimes
     /// The prefix of request ids in the log.
     private let idPrefix: String
@@ -87,6 +88,7 @@ package final class PluginThread: Sendable {
         self.times = times
         self.idPrefix = idPrefix
         self.sinkDirectory = sinkDirectory
+        reserve = AuditReserve(directory: sinkDirectory)
         self.logger = logger
         self.fatal = fatal
         let jobs = jobs
@@ -106,6 +108,7 @@ package final class PluginThread: Sendable {
         let view = try PolicyStoreView(node, times)
         let plugins = try prepare(set).value
         try plugins.start(storeView: view)
+        fillReserve(plugins)
         let deliveries = EventDeliveries(
             node: node, shared: sharedFeeds, sinkDirectory: sinkDirectory, isFirstRun: times.isEmpty, logger: logger,
             fatal: fatal)
@@ -322,10 +325,7 @@ package final class PluginThread: Sendable {
             if hasMissedActivation && !plugins.takesSeenRecords {
                 counters.withLock { $0.auditDropped += UInt64(records.count) }
             }
-            for record in records {
-                let receipt = plugins.audit(record, isSeen: true)
-                if !receipt.isOptional { receipts.append(Receipt(receipt: receipt, stage: record.stage)) }
-            }
+            for record in records { audit(record, plugins, &receipts) }
             return bytes
         case .lines(let lines):
             let dropped = plugins.write(lines)
@@ -335,10 +335,36 @@ package final class PluginThread: Sendable {
             done(Self.notActivated)
             return record.byteCount
         case .record(let record, let done):
-            receipts.append(Receipt(receipt: plugins.audit(record, isSeen: true), stage: record.stage, waiting: done))
+            audit(record, plugins, &receipts, waiting: done)
             return record.byteCount
         case .own, .events, .collect, .replace, .stop: return nil
         }
+    }
+
+    private func audit(
+        _ record: AuditRecord, _ plugins: EventHooks, _ receipts: inout [Receipt],
+        waiting: (@Sendable (RPCStatus?) -> Void)? = nil
+    ) {
+        func runHooks(_ receipts: inout [Receipt]) {
+            let receipt = plugins.audit(record, isSeen: true)
+            if waiting == nil && receipt.isOptional { return }
+            receipts.append(Receipt(receipt: receipt, stage: record.stage, waiting: waiting))
+        }
+        guard plugins.requiresRecords, let claim = reserve.claim(of: record, in: node.store) else {
+            return runHooks(&receipts)
+        }
+        // It is written alone, so that no other record gets its space.
+        finishAudit(plugins, &receipts)
+        let flush = reserve.lend(to: record, claim) {
+            runHooks(&receipts)
+            return plugins.flushAudit()
+        }
+        finishAudit(plugins, &receipts, flushed: flush)
+    }
+
+    private func fillReserve(_ plugins: EventHooks) {
+        // A defragmentation counts on the space that was free when it began.
+        if plugins.requiresRecords, !node.status.backend.isDefragmenting.load(ordering: .relaxed) { reserve.fill() }
     }
 
     private func saveTimes(isLast: Bool = false) {
@@ -381,8 +407,9 @@ package final class PluginThread: Sendable {
     }
 
     /// Flushes the sinks once for all records since the last flush, then notifies the waiting requests.
-    private func finishAudit(_ plugins: EventHooks, _ receipts: inout [Receipt]) {
-        let flush = plugins.flushAudit()
+    private func finishAudit(_ plugins: EventHooks, _ receipts: inout [Receipt], flushed: EventHooks.AuditFlush? = nil)
+    {
+        let flush = flushed ?? plugins.flushAudit()
         if let last = receipts.last(where: { !$0.receipt.isOptional }) {
             // A hook that rejects a single record says nothing about the member, so only the failure of a sink matters.
             let isWritten = flush.outcome(last.receipt) == .written
@@ -415,6 +442,7 @@ package final class PluginThread: Sendable {
     private func tick(_ plugins: EventHooks) {
         writeSummaries(plugins, isLast: false)
         plugins.tick()
+        fillReserve(plugins)
         plugins.set.environment.outbound?.tick(now: .now)
         let sick = plugins.health().first { !$0.isHealthy && $0.isCritical }
         let stuck = statistics.feeds.first { $0.isCritical && $0.problem != nil }

@@ -3,6 +3,7 @@
 Method: each member has a tmpfs in a mount namespace of its own. A neighbour takes all free bytes at once.
 """
 
+import json
 import os
 import subprocess
 import time
@@ -13,9 +14,11 @@ from pathlib import Path
 import grpc
 import pytest
 
+from accounts import FLAGS, sign_in, switch_on
 from clusters import http_status
-from harness import NOT_APPLICABLE, Server, failure, put_op, refused
+from harness import NOT_APPLICABLE, ROOT, SERVER_BINARY, Server, eventually, failure, put_op, refused, run
 from mistakes import Site, alarms, read, says, until, write
+from receivers import Webhook
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(180)]
 FULL = "etcdserver: mvcc: database space exceeded: the disk is full"
@@ -98,6 +101,57 @@ def test_a_database_that_fills_its_disk_loses_nothing_and_takes_writes_after_a_c
         client.call("Maintenance.Defragment")
     assert alarms(member) == set()
     member.stop()
+
+
+@pytest.mark.parametrize("has_outbox", [False, True], ids=["file", "outbox"])
+def test_required_audit_records_do_not_block_the_way_out_of_a_full_disk(tmp_path, mount, has_outbox):
+    with Webhook() as hook:
+        hook.answer = lambda request: 503
+        config = tmp_path / "moonraft.toml"
+        config.write_text('[plugins]\nfolder = "%s"\n[[plugin]]\nname = "audit-log"\nfailure.audit = "closed"\n[plugin.config]\n%s'
+                          % (ROOT / "plugins", 'url = "%s"' % hook.url if has_outbox else ""))
+        member = Server(tmp_path, flags=FLAGS, config=config)
+        volume = mount(member, 40)
+        reserve, log = volume.path / "sinks/.reserve", volume.path / "sinks/audit/audit.jsonl"
+
+        def repeat_until_rejected(call, *arguments):
+            with refused("FAILED_PRECONDITION"):
+                for _ in range(1000):
+                    call(*arguments)
+
+        with member.start().client() as client:
+            lease = client.grant(600).ID
+            client.put(b"leased", lease=lease)
+            for number in range(10):
+                client.put(b"d/%d" % number, os.urandom(MIB // 2))
+            switch_on(client)
+        with sign_in(member.address, "root") as client:
+            volume.fill()
+            repeat_until_rejected(client.get, b"d/" + b"x" * 1000)
+            assert size(reserve) == 4 * MIB
+            repeat_until_rejected(client.delete, b"absent" * 5000)
+            assert size(reserve) >= 3 * MIB - MIB // 4
+
+        with sign_in(member.address, "root") as client:
+            def after_other_requests(call, *arguments, **fields):
+                volume.fill()
+                repeat_until_rejected(client.get, b"x")
+                return call(*arguments, **fields)
+
+            after_other_requests(client.call, "Maintenance.Alarm")
+            after_other_requests(client.revoke, lease)
+            revision = after_other_requests(client.delete, b"d/", b"d0").header.revision
+            after_other_requests(client.compact, revision, physical=True)
+            after_other_requests(client.call, "Maintenance.Defragment")
+            volume.free()
+            until(lambda: client.put(b"again"))
+            eventually(lambda: size(reserve) == 4 * MIB)
+        member.stop()
+    records = [json.loads(line) for line in log.read_text().splitlines()]
+    completed = [record["rpc"] for record in records if record["stage"] == "completed" and record["code"] == 0]
+    assert [rpc for rpc in completed if rpc != "range"][-7:] == [
+        "authenticate", "alarm", "lease_revoke", "delete_range", "compact", "defragment", "put"]
+    run([SERVER_BINARY, "audit", "verify", log])
 
 
 @pytest.mark.long

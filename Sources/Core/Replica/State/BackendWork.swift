@@ -207,6 +207,12 @@ struct BackendWork {
             compactRevision: compactRevision)
     }
 
+    func canCompactForQuota(_ machine: StateMachine) -> Bool {
+        let store = machine.store
+        return quotaCompactor.target(currentRevision: store.currentRevision, compactRevision: store.compactRevision)
+            != nil
+    }
+
     /// The last report of an archiver can arrive after the backups have been switched off.
     mutating func archived(through index: LogIndex) { if archivedIndex != nil { archivedIndex = index } }
 

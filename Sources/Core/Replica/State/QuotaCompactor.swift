@@ -36,14 +36,19 @@ package struct QuotaCompactor {
     package mutating func tick(
         now: Instant, usedBytes: Int64, quotaBytes: Int64?, currentRevision: Int64, compactRevision: Int64
     ) -> Int64? {
-        guard mode.percent > 0, now >= next, let quotaBytes,
-            Double(usedBytes) * 100 >= Double(quotaBytes) * Double(mode.percent)
+        guard now >= next, let quotaBytes, Double(usedBytes) * 100 >= Double(quotaBytes) * Double(mode.percent),
+            let target = target(currentRevision: currentRevision, compactRevision: compactRevision)
         else { return nil }
+        next = now + Self.pause
+        return target
+    }
+
+    /// The revision to compact to once the quota is nearly used up; nil if there would be no compaction.
+    func target(currentRevision: Int64, compactRevision: Int64) -> Int64? {
         let target = currentRevision - mode.retention
         // Every compaction visits all keys. If the keys themselves fill the quota, compact only when enough revisions
         // can be deleted.
-        guard target > 0, target - max(0, compactRevision) > mode.retention / 10 else { return nil }
-        next = now + Self.pause
+        guard mode.percent > 0, target > 0, target - max(0, compactRevision) > mode.retention / 10 else { return nil }
         return target
     }
 }

@@ -38,6 +38,7 @@ extension EventHooks {
     }
 
     package var hasAuditHooks: Bool { !auditors.isEmpty }
+    package var requiresRecords: Bool { auditors.contains { $0.plugin.needsRecord } }
     /// Whether a plugin takes the records that an ``AuditEncoder`` has seen. One with a record plan takes their lines.
     package var takesSeenRecords: Bool { auditors.contains { !$0.hasRecordPlan } }
 

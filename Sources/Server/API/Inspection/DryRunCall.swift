@@ -89,7 +89,7 @@ final class DryRunCall {
         if let rejection = context.rejection(of: entry, costing: cost) { return finish(rejection) }
         let space = context.quota.verdict(on: cost, of: request.indexUser)
         if space == .diskFull { return finish(.diskFull) }
-        if space == .full || space == .exceedsShare { return finish(.noSpace) }
+        if [.full, .fullOfTombstones, .exceedsShare].contains(space) { return finish(.noSpace) }
         let node = context.node
         request.ask(windowBytes: ProposalWindow.bytes(of: entry, costing: cost), { node.dryRun(entry, $0) }) {
             [self] result in

@@ -19,9 +19,11 @@ final class StorageQuota {
         case fits
         /// It fits only without the writes that have no result yet. These may still fail, or count twice for a moment.
         case contended
-        /// The rest of the key index is kept for others (``IndexShares``), or tombstones fill it.
+        /// The rest of the key index is kept for others (``IndexShares``).
         case exceedsShare
         case full
+        /// Deletes have taken the key index beyond its quota, so it takes no new keys.
+        case fullOfTombstones
         /// This member cannot store the write. Usually only the leader decides that, because a quorum with room is enough.
         case diskFull
     }
@@ -87,7 +89,7 @@ final class StorageQuota {
         if cost.quotaBytes > freeBytes { return .full }
         if let growth = cost.indexGrowth {
             if store.isIndexFull { return .full }
-            if growth.createsKeys, store.isIndexFullOfTombstones { return .exceedsShare }
+            if growth.createsKeys, store.isIndexFullOfTombstones { return .fullOfTombstones }
             let isAllowed = indexShares.withLockedValue {
                 $0.allows(growth, of: user, usedBytes: indexUse(for: growth), now: loop.now)
             }
@@ -146,6 +148,7 @@ final class StorageQuota {
         if progress.isStopping { return waiter.resume(.serverStopped) }
         // Read first: if the compaction has ended, the sizes below are those after it.
         let isCompacting = status.isCompacting.load(ordering: .acquiring)
+        let expectsCompaction = status.expectsCompaction.load(ordering: .acquiring)
         switch verdict(on: waiter.cost, of: waiter.user) {
         case .fits: waiter.resume(nil)
         case .diskFull: waiter.resume(.diskFull)
@@ -153,12 +156,12 @@ final class StorageQuota {
         case .contended: keep(waiter)
         case .full where status.hasNoSpaceAlarm: waiter.resume(.noSpace)
         // No alarm: it would stop all members until an operator clears it, although space may be free in a moment.
-        case .full where isCompacting, .exceedsShare where isCompacting:
+        case .full where isCompacting, .exceedsShare where isCompacting, .fullOfTombstones where expectsCompaction:
             waiter.deadline > .now() ? keep(waiter) : waiter.resume(.noSpace)
         case .exceedsShare:
             noteExceededShare(waiter)
             waiter.resume(.noSpace)
-        case .full:
+        case .full, .fullOfTombstones:
             let alarm = Command.alarm(.activate, member: node.memberID, type: .noSpace, origin: .core)
             let isProposed = node.propose(alarm, waiter: nil)
             !isProposed && waiter.deadline > .now() ? keep(waiter) : waiter.resume(.noSpace)

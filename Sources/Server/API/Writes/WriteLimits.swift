@@ -45,6 +45,11 @@ extension LoopContext {
             return .tooCostly(
                 "its response would have more than \(options.maxResponseBytes) bytes (limits.max-response-bytes)")
         }
-        return nil
+        guard cost.deleteBytes > 0 else { return nil }
+        let freeBytes = node.options.memory.delete(indexBytesInUse: node.store.indexBytesInUse)
+        guard cost.deleteBytes > freeBytes else { return nil }
+        return .tooCostly(
+            "the delete would need \(cost.deleteBytes) bytes of memory, but \(freeBytes) are free (limits.memory); "
+                + "split its range into at least \(cost.deleteBytes / freeBytes + 1) parts, and compact after each")
     }
 }

@@ -22,6 +22,8 @@ import Synchronization
     package let pendingBytes = Atomic<UInt64>(0)
     /// Whether a compaction has yet to free its space. It turns false after `backendBytesInUse` has its new value.
     package let isCompacting = Atomic<Bool>(false)
+    /// Whether a compaction is running, or the leader would begin one if a quota were nearly used up.
+    package let expectsCompaction = Atomic<Bool>(false)
     /// True during a repair, and while a sole voter's database is damaged.
     package let isDamaged = Atomic<Bool>(false)
     /// Whether the cluster's state lists its version and this member's name and client URLs.
@@ -66,6 +68,7 @@ import Synchronization
         pendingBytes.store(UInt64(replica.pendingBytes), ordering: .relaxed)
         backendBytesInUse.store(UInt64(clamping: replica.machine.storageBytes), ordering: .relaxed)
         isCompacting.store(replica.isCompacting, ordering: .releasing)
+        expectsCompaction.store(replica.expectsCompaction, ordering: .releasing)
         statistics.publish(replica)
         readsNeedNoRound.store(replica.canReadWithoutRound, ordering: .releasing)
         mayStop.store(replica.mayStop, ordering: .relaxed)
