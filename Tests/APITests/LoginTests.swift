@@ -27,6 +27,8 @@ import Testing
             for _, name in ipairs{ "guest", "stranger" } do
               if cred.token:equals(name) then return { user = name, roles = { "root" } } end
             end
+            if cred.token:equals("claimed") then return { user = "guest", unprivileged = true } end
+            if cred.token:equals("external") then return { user = "sso:bo", roles = { "guest", "other" }, external = true } end
             if cred.token:equals("service") then return { user = cred:metadata("x-name") } end
           end,
           admit_mutate = function(req, id)
@@ -163,7 +165,7 @@ import Testing
 
     @Test func withUsersAPluginNamesTheCallerButGivesNoPermissions() throws {
         try withUsers(plugin: doorman) { served, root, _ throws in
-            #expect(try author(served, [("token", "guest")]) == "guest guest core")
+            #expect(try author(served, [("token", "guest")]) == "guest root,guest plugin")
             #expect(try author(served, root) == "root root core")
             #expect(served.write("closed", as: [("token", "guest")]) == .permissionDenied)
             #expect(served.write("open", as: [("token", "stranger")]) == .permissionDenied)
@@ -176,6 +178,36 @@ import Testing
             }
             #expect(served.call(.userAdd, without.encoded, metadata: root) == .ok)
             #expect(served.call(.status, metadata: try served.logIn("ann", "sesame")) == .ok)
+        }
+    }
+
+    /// The hook that reads metadata is not cached.
+    @Test func aCallerOfAPluginDoesNotPassForALocalUser() throws {
+        try withUsers(plugin: doorman) { served, root, guest throws in
+            let without = Etcdserverpb_AuthUserAddRequest.with {
+                $0.name = "ann"
+                $0.options.noPassword = true
+            }
+            #expect(served.call(.userAdd, without.encoded, metadata: root) == .ok)
+            #expect(served.call(.userGrantRole, Encoded.names("ann", "guest"), metadata: root) == .ok)
+            let cases: [(CallHeaders, String)] = [
+                ([("token", "guest")], "guest root,guest plugin"), (guest, "guest guest core"),
+                ([("token", "service"), ("x-name", "guest")], "guest guest plugin"),
+                (try served.logIn("ann", "sesame"), "ann door,guest plugin"),
+                ([("token", "external")], "sso:bo guest,other plugin"),
+            ]
+            for (token, expected) in cases + cases { #expect(try author(served, token) == expected) }
+            #expect(served.call(.userList, metadata: [("token", "guest")]) == .permissionDenied)
+        }
+    }
+
+    @Test func aClaimedNameDoesNotSelectAnAdministrator() throws {
+        try withUsers(plugin: doorman) { served, root, _ throws in
+            let claimed = [("token", "claimed")]
+            #expect(served.write("open", as: claimed) == .ok)
+            #expect(served.call(.userGrantRole, Encoded.names("guest", "root"), metadata: root) == .ok)
+            #expect(served.write("open", as: claimed).message.contains("cannot select a user with the role root"))
+            #expect(served.call(.userList, metadata: [("token", "guest")]) == .ok)
         }
     }
 

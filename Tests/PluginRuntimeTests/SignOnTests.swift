@@ -26,6 +26,33 @@ import Testing
         #expect(refreshes(until: 20, isDemanded: true) == [0, 1, 2, 3, 6, 11, 16])
     }
 
+    @Test func aRefreshThatFailsOrHangsIsReported() {
+        var schedule = RefreshSchedule(interval: 300)
+        _ = schedule.begin(now: 100)
+        #expect(!schedule.isFailing(now: 160) && schedule.isFailing(now: 161))
+        schedule.end(hasSucceeded: true, now: 161)
+        #expect(!schedule.isFailing(now: 400))
+        schedule.end(hasSucceeded: false, now: 500)
+        #expect(schedule.isFailing(now: 500))
+    }
+
+    @Test func keysThatCannotBeRefreshedExpireAfterSevenDays() throws {
+        let fixture = try PluginFixture()
+        try fixture.write("keys.json", #"{"keys":[{"kty":"oct","k":"AAAAAAAAAAAAAAAAAAAAAAAAAAAA"}]}"#)
+        try fixture.package(
+            "p", manifest: "hooks = [\"init\"]\ncapabilities = [\"jwt\"]\nconfig.keys.type = \"file\"",
+            lua: "return { init = function(c) jwt.keys(c.keys, { algorithms = { 'HS256' } }) end }")
+        let set = try fixture.load("[[plugin]]\nname = \"p\"\nconfig.keys = \"keys.json\"")
+        let keys = try #require(set.plugins.first?.credentials.keySets.first)
+        try fixture.write("keys.json", "broken")
+        fixture.clock.advance(7 * 86_400 - 1)
+        set.refreshKeySets()
+        #expect(keys.current != nil && set.environment.keySetChanges.count == 0)
+        fixture.clock.advance(1)
+        set.refreshKeySets()
+        #expect(keys.current == nil && set.environment.keySetChanges.count == 1)
+    }
+
     @Test func aDiscoveryDocumentMustNameItsIssuer() throws {
         let document = Array(#"{"issuer":"https://id/","jwks_uri":"https://keys","token_endpoint":"http://id"}"#.utf8)
         let issuer = try OpenIDIssuer(url: "https://id/")

@@ -583,6 +583,34 @@ tests:
               runbook_url: docs/operating/runbook.md#a-certificate-expires
               summary: "A certificate on a:2379 has expired."
 
+  - name: MoonraftKeySetStale waits for 30m
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="key-set-stale"}', values: '0x10 1x41'}
+    alert_rule_test:
+      - {eval_time: 40m, alertname: MoonraftKeySetStale, exp_alerts: []}
+      - eval_time: 45m
+        alertname: MoonraftKeySetStale
+        exp_alerts:
+          - exp_labels: {check: "key-set-stale", instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#a-key-set-cannot-be-refreshed
+              summary: "a:2379 cannot refresh the keys of an identity provider."
+
+  - name: MoonraftKeySetExpired waits for 1m
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="key-set-expired"}', values: '0x10 1x41'}
+    alert_rule_test:
+      - {eval_time: 11m, alertname: MoonraftKeySetExpired, exp_alerts: []}
+      - eval_time: 16m
+        alertname: MoonraftKeySetExpired
+        exp_alerts:
+          - exp_labels: {check: "key-set-expired", instance: "a:2379", job: "moonraft", severity: "critical"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#a-key-set-cannot-be-refreshed
+              summary: "a:2379 has no valid keys of an identity provider."
+
   - name: MoonraftOpenClientPort waits for 1h
     interval: 1m
     input_series:

@@ -321,6 +321,22 @@ groups:
           summary: "{{ $labels.instance }} cannot use its new certificate files and keeps the old ones."
           runbook_url: docs/operating/runbook.md#a-certificate-expires
 
+      - alert: MoonraftKeySetStale
+        expr: moonraft_check_failing{check="key-set-stale"} == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot refresh the keys of an identity provider."
+          runbook_url: docs/operating/runbook.md#a-key-set-cannot-be-refreshed
+
+      - alert: MoonraftKeySetExpired
+        expr: moonraft_check_failing{check="key-set-expired"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has no valid keys of an identity provider."
+          runbook_url: docs/operating/runbook.md#a-key-set-cannot-be-refreshed
+
       - alert: MoonraftOpenClientPort
         expr: moonraft_check_failing{check="open-client-port"} == 1
         for: 1h

@@ -20,7 +20,7 @@
 ---@alias moonraft.procedure_code "invalid_argument"|"resource_exhausted"|"failed_precondition"|"not_found"|"already_exists"|"permission_denied"
 ---@alias moonraft.rpc "range"|"put"|"delete_range"|"txn"|"compact"|"watch"|"lease_grant"|"lease_revoke"|"lease_keep_alive"|"lease_time_to_live"|"lease_leases"|"alarm"|"status"|"defragment"|"hash"|"hash_kv"|"snapshot"|"move_leader"|"member_add"|"member_remove"|"member_update"|"member_list"|"member_promote"|"authenticate"|"auth_status"|"auth_enable"|"auth_disable"|"user_add"|"user_get"|"user_list"|"user_delete"|"user_change_password"|"user_grant_role"|"user_revoke_role"|"role_add"|"role_get"|"role_list"|"role_delete"|"role_grant_permission"|"role_revoke_permission"|"call"|"timer"|"job"|"lease_expire"|"import"|"dry_run"|"audit_search"|"plugin_upload"|"plugin_push"|"plugin_activate"|"plugin_rollback"|"plugin_deactivate"|"plugin_list"|"plugin_download"|"plugin_run"|"plugin_scan"|"config_show"|"config_apply"|"holding_list"|"holding_end"|"sink_list"|"sink_test"|"sink_replay"|"plugin_reload"|"plugin_switch"|"summary"
 ---@alias moonraft.kind "put"|"range"|"delete_range"|"compare"|"watch"|"lease_key"
----@alias moonraft.identity {user: string, roles: string[]?, expires: number?, cache: number?, session: string?, external: boolean?, bearer: boolean?}
+---@alias moonraft.identity {user: string, roles: string[]?, expires: number?, cache: number?, session: string?, external: boolean?, bearer: boolean?, unprivileged: boolean?}
 ---@alias moonraft.run {time: number, step: integer, cursor: string?, version: string?}
 ---@alias moonraft.job_run moonraft.run|{args: any, previous_version: string?, missed: {revision: integer, lease: integer}?}
 ---@alias moonraft.read_options {tracked: boolean?, revision: integer?}
@@ -382,6 +382,14 @@ prefix = {}
 ---@return string?
 function prefix.of(list, key) end
 
+---@class randomlib
+random = {}
+
+---Cryptographically secure random bytes, at most 1024.
+---@param count integer
+---@return string
+function random.bytes(count) end
+
 ---@class timelib
 time = {}
 
@@ -621,7 +629,7 @@ jwt = {}
 ---
 ---May be called in init. Needs the capability `jwt`.
 ---@param source moonraft.file|moonraft.secret
----@param options? {algorithms: string[]}
+---@param options? {algorithms: string[]?, keys_max_age: number?}
 ---@return moonraft.keys
 function jwt.keys(source, options) end
 

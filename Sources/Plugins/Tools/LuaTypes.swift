@@ -154,7 +154,7 @@ package enum LuaTypes {
         ---@alias moonraft.procedure_code \(names(RPCCode.ofProcedures.map(\.luaName)))
         ---@alias moonraft.rpc \(names(RPCKind.allCases.map { "\($0.name)" }))
         ---@alias moonraft.kind \(names(PluginOp.Kind.allCases.map { "\($0.name)" }))
-        ---@alias moonraft.identity {user: string, roles: string[]?, expires: number?, cache: number?, session: string?, external: boolean?, bearer: boolean?}
+        ---@alias moonraft.identity {user: string, roles: string[]?, expires: number?, cache: number?, session: string?, external: boolean?, bearer: boolean?, unprivileged: boolean?}
         ---@alias moonraft.run {time: number, step: integer, cursor: string?, version: string?}
         ---@alias moonraft.job_run moonraft.run|{args: any, previous_version: string?, missed: {revision: integer, lease: integer}?}
         ---@alias moonraft.read_options {tracked: boolean?, revision: integer?}

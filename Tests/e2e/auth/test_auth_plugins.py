@@ -36,7 +36,8 @@ return {
     if cred.token:equals("of services") then return { user = cred:metadata("x-service") } end
     if cred.token:equals("of a host") and peer.address:match("^127.0.0.1:") then return { user = "alice" } end
   end,
-  authz = function(req)
+  authz = function(req, id)
+    if id.source == "core" and req.key and req.key:find("both/for-plugins", 1, true) then return false, "local" end
     if (req.name or ""):find("guarded", 1, true) then return false, "guarded" end
   end,
 }
@@ -163,12 +164,19 @@ def test_a_login_of_a_plugin_has_the_permissions_of_the_user_with_that_name(memb
     with member.client(metadata=bearing("token of alice")) as client:
         test_both_must_agree(root, client, REQUESTS["write"])
         client.put(b"both/who")
-        assert root.get(b"both/who").value == b"alice core"
+        assert root.get(b"both/who").value == b"alice plugin"
     with member.client(metadata=bearing("token of outsider")) as client:
         with refused(*DENIED):
             client.get(b"both/k")
         with refused(*DENIED):
             client.grant(60)
+
+
+def test_every_request_of_a_lock_has_the_source_of_its_caller(member, alice):
+    """The lock first grants a lease, so its transaction is not the first request."""
+    assert failure(alice.call, "Lock.Lock", name=b"both/for-plugins")[1] == DENIED[1]
+    with member.client(metadata=bearing("token of alice")) as client:
+        assert client.call("Lock.Lock", name=b"both/for-plugins").key
 
 
 def test_who_is_nobody_for_the_core_does_not_reach_the_plugins(member, root):

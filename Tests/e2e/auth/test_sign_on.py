@@ -10,7 +10,7 @@ import pytest
 import accounts
 from accounts import BAD_LOGIN, BAD_TOKEN, DENIED, bearing
 from certificates import Authority, SecureServer
-from harness import Client, WatchStream, eventually, failure, free_port
+from harness import Client, WatchStream, eventually, failure, free_port, moonctl_binary, run
 from identity_provider import member_with_shop, publish_key, rejection, token
 from plugin_files import reload, replace
 
@@ -100,6 +100,37 @@ def test_keys_follow_rotations_and_survive_an_outage_with_a_restart(provider, me
     member.start()
     eventually(lambda: "key set cannot be refreshed" in member.log_text())
     assert rejection(member.client(), session) is None
+
+
+@pytest.mark.long
+def test_keys_that_cannot_be_refreshed_expire_despite_a_restart(tmp_path, provider):
+    with member_with_shop(tmp_path, ISSUER % provider.url + 'refresh = "1s"\nkeys_max_age = "12s"\n') as member:
+        def findings():
+            flags = ["--endpoints", member.address, "--auth-jwt-token", provider.token("platform")]
+            return " ".join(run([moonctl_binary(), *flags, "doctor"], check=False).stdout.split())
+
+        client, seller = member.client(), provider.token()
+        assert rejection(client, seller) is None
+        provider.is_broken = True
+        eventually(lambda: "Its tokens will be rejected in" in findings())
+        assert rejection(client, seller) is None
+        assert eventually(lambda: rejection(client, seller), 20) == BAD_TOKEN, "the cached identity must end"
+        member.kill()
+        member.start()
+        assert rejection(member.client(), seller) == BAD_TOKEN
+        provider.is_broken = False
+        eventually(lambda: rejection(member.client(), seller) is None)
+
+
+def test_a_token_is_no_administrator_by_its_name(tmp_path, provider):
+    with member_with_shop(tmp_path, '[[plugin.config.jwt]]\nissuer = "%s"\n' % provider.url) as member:
+        accounts.add_user(member.root, "chief", roles=["root"])
+        accounts.add_user(member.root, "ann", roles=["shop"])
+        client = member.client()
+        assert rejection(client, provider.token(sub="root")) == BAD_TOKEN
+        assert "with the role root" in rejection(client, provider.token(sub="chief"))[1]
+        ann = provider.token(sub="ann", roles=["root"])
+        assert [rejection(client, ann), rejection(client, ann, b"/other")] == [None, DENIED]
 
 
 def test_a_user_without_a_role_can_only_ask_who_it_is(provider, member):

@@ -56,10 +56,12 @@ alice = {{ bcrypt = "{bcrypt}", roles = ["people"] }}
 secret = "{hs_key}"
 algorithms = ["HS256"]
 issuer = "hs"
+audience = "*"
 user_prefix = "jwt:"
 [[plugin.config.jwt]]
 keys = "{pem}"
 issuer = "rs"
+audience = "*"
 
 [[plugin]]
 name = "key-validation"

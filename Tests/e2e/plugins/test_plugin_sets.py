@@ -359,7 +359,8 @@ def test_push_runs_the_checks_of_the_members(shared):
 @ONE_MEMBER
 def test_push_leaves_to_the_members_what_depends_on_their_files(shared):
     secrets = 'config = { url = { env = "URL" }, ca = "ca.pem", sign_key = { file = "key.pem" } }\n'
-    issuer = 'config = { jwt = [{ keys = "keys.json" }], tokens = [{ user = "a", secret = { env = "TOKEN" } }] }\n'
+    issuer = 'config = { jwt = [{ keys = "keys.json", issuer = "*", audience = "*" }], '
+    issuer += 'tokens = [{ user = "a", secret = { env = "TOKEN" } }] }\n'
     bindings = shared.bindings('[[plugin]]\nname = "audit-log"\n%s[[plugin]]\nname = "auth"\n%s' % (secrets, issuer))
     assert shared.ctl("push", str(ROOT / "plugins/audit-log"), str(ROOT / "plugins/auth"), bindings).stderr == ""
     reads = "return { init = function(conf) return conf.list:read() ~= '' end }"

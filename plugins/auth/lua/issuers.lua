@@ -10,7 +10,7 @@ local function unless_any(value) return value ~= "*" and value or nil end
 local function discover(issuer)
   return jwt.discover{
     issuer = issuer.issuer, discovery_url = issuer.discovery_url, ca = issuer.ca, token_file = issuer.token_file,
-    refresh = issuer.refresh, algorithms = issuer.algorithms,
+    refresh = issuer.refresh, keys_max_age = issuer.keys_max_age, algorithms = issuer.algorithms,
     client_id = issuer.client_id, client_secret = issuer.client_secret, scopes = issuer.scopes,
   }
 end
@@ -20,16 +20,16 @@ function M.init(configured)
   for i, issuer in ipairs(issuers) do
     local source = issuer.keys or issuer.secret
     if source and issuer.client_id then return false, ("jwt[%d]: client_id needs discovery, so no keys"):format(i) end
+    if source and not (issuer.issuer and issuer.audience) then -- one key often signs the tokens of many services
+      return false, ('jwt[%d] needs issuer and audience; "*" accepts any'):format(i)
+    end
     if source then
-      issuer.keys = jwt.keys(source, { algorithms = issuer.algorithms })
+      issuer.keys = jwt.keys(source, { algorithms = issuer.algorithms, keys_max_age = issuer.keys_max_age })
     elseif issuer.issuer then
       issuer.keys = discover(issuer)
       issuer.audience = issuer.audience or issuer.client_id or "moonraft"
     else
       return false, ("jwt[%d] needs issuer, keys or secret"):format(i)
-    end
-    if plugin.vm == "worker" and not (issuer.issuer and issuer.audience) then -- a member has one such VM
-      log.warn("tokens of any issuer or audience are accepted; set both, to * if that is intended", { jwt = i })
     end
     issuer.checks = { issuer = unless_any(issuer.issuer), audience = unless_any(issuer.audience), leeway = issuer.leeway }
     if issuer.group_roles or issuer.user_roles then
@@ -67,8 +67,11 @@ local function identify(token, issuer)
   if issuer.groups then
     found.roles = mapping.roles({ [issuer.groups] = names_in(claims, issuer, ""), [issuer.users] = { user } })
     found.external = true
+  elseif found.user == "root" then -- also without users in the cluster, where rules may name it
+    return nil, "a token cannot be root by its name; use user_roles or group_roles"
   else
     found.roles = names_in(claims, issuer, issuer.role_prefix)
+    found.unprivileged = true
   end
   return found
 end

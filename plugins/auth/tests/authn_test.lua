@@ -2,6 +2,9 @@
 local ALICE = "$2b$04$abcdefghijklmnopqrstuujydOTSfIH/d5oUHpsygqV5X9xJLQc6e" -- "correct horse"
 
 local function auth(t, config, now)
+  for _, source in ipairs(config.jwt or {}) do
+    source.issuer, source.audience = source.issuer or "*", source.audience or "*"
+  end
   return t.plugin{ config = config, now = now }
 end
 
@@ -74,7 +77,7 @@ test("HS tokens need their algorithm listed", function(t)
   local path = t.keyset{ { kid = "h", alg = "HS256" } }
   local token = t.jwt{ kid = "h", alg = "HS256", claims = { sub = "alice", exp = 1700000600 } }
   t.equal(auth(t, { jwt = { { keys = path, algorithms = { "HS256" } } } }):authn({ token = token }).user, "alice")
-  t.contains(t.load_error{ config = { jwt = { { keys = path } } } }, "HS")
+  t.contains(t.load_error{ config = { jwt = { { keys = path, issuer = "*", audience = "*" } } } }, "HS")
 end)
 
 test("a shared secret proves only tokens that it signed, for its issuer and with its algorithm", function(t)
@@ -170,6 +173,34 @@ test("what cannot work does not load", function(t)
   t.contains(t.load_error{ config = { users = { alice = { bcrypt = "secret" } } } }, "bcrypt")
   t.contains(t.load_error{ config = { jwt = { {} } } }, "keys or secret")
   t.contains(t.load_error{ config = { rules = { { prefix = "/", access = "all" } } } }, "access")
+end)
+
+test("a source of tokens without an issuer or an audience does not load", function(t)
+  local keys, secret = t.keyset{ { kid = "a", alg = "ES256" } }, ("k"):rep(32)
+  for _, source in ipairs{
+    { keys = keys }, { keys = keys, issuer = "https://id" }, { keys = keys, audience = "moonraft" },
+    { secret = secret, algorithms = { "HS256" }, issuer = "https://id" },
+  } do
+    t.contains(t.load_error{ config = { jwt = { source } } }, "needs issuer and audience")
+  end
+end)
+
+test("a token is not root by its name, but a static token can be", function(t)
+  local p = auth(t, {
+    jwt = { { keys = t.keyset{ { kid = "a", alg = "ES256" } } } }, tokens = { { user = "root", secret = "0123456789abcdef" } },
+  })
+  local function token(name) return t.jwt{ kid = "a", alg = "ES256", claims = { sub = name, exp = 1700000600 } } end
+  t.equal(p:authn({ token = token("root") }).verdict, "pass")
+  t.equal(p:authn({ user = "token", password = token("root") }).verdict, "pass")
+  t.equal(p:authn({ token = token("chief") }).unprivileged, true)
+  local static = p:authn({ token = "0123456789abcdef" })
+  t.equal(static.user, "root")
+  t.falsy(static.unprivileged)
+end)
+
+test("keys must not expire between two refreshes", function(t)
+  t.contains(t.load_error{ config = { jwt = { { issuer = "https://id", keys_max_age = "9m" } } } }, "at least twice")
+  auth(t, { jwt = { { issuer = "https://id", keys_max_age = "10m" } } })
 end)
 
 test("secrets reach no log", function(t)

@@ -52,8 +52,8 @@ package struct PluginEnvironment: Sendable {
     package var checkReceiver: @Sendable (SinkOptions) throws(SinkError) -> Void = { _ in }
     /// What is behind ``openSink`` on a member; nil in tools and tests.
     package var outbound: OutboundSinks?
-    /// Seed of math.random in every VM.
-    package var seed: UInt64 = 0
+    /// Makes `math.random` and `random.bytes` repeatable, for the tests of plugins. Without it, each VM has its own numbers.
+    package var seed: UInt64?
     /// The period of the count hook. With 1, tests get exact instruction counts.
     package var hookPeriod: Int32 = 100
 

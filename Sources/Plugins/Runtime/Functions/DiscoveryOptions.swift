@@ -4,6 +4,7 @@ import MoonraftCryptography
 struct DiscoveryOptions {
     private static let names = [
         "issuer", "discovery_url", "ca", "token_file", "refresh", "algorithms", "client_id", "client_secret", "scopes",
+        "keys_max_age",
     ]
 
     private(set) var issuer: OpenIDIssuer

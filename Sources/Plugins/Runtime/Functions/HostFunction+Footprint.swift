@@ -26,7 +26,7 @@ extension HostFunction {
             .protobufList, .kubernetesObject, .base64Encode, .base64Decode, .hexEncode, .hexDecode, .hashSHA256,
             .hashHMAC, .hashCRC32, .globMatch, .prefixOf, .timeNow, .timeMonotonic, .timeRFC3339, .timeParse, .timeDate,
             .storeGet, .metricFromRecords, .kvPut, .kvDelete, .stateGet, .jwtKeys, .jwtDiscover, .jwtVerify,
-            .bcryptVerify, .sinkOpen,
+            .bcryptVerify, .randomBytes, .sinkOpen,
             .sinkWrite, .sinkProblem, .sinkRecords, .recordsWrite, .sinkChanges, .secretEquals, .secretLength,
             .secretVerifyBcrypt, .secretVerifySHA256, .secretSHA256, .filePath, .fileRead, .requestWarn,
             .requestAnnotate, .requestSetClass, .requestRequire, .opSetValue, .opSetLease, .opSetKey, .opSetRangeEnd,

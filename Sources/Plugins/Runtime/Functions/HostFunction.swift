@@ -11,6 +11,7 @@ package enum HostFunction: Int32, CaseIterable {
     case base64Encode, base64Decode, hexEncode, hexDecode
     case hashSHA256, hashHMAC, hashCRC32
     case globMatch, prefixOf
+    case randomBytes
     case timeNow, timeMonotonic, timeRFC3339, timeParse, timeDate
     case storeGet, storeSet, storeDelete, storeIncrement
     case limitTake
@@ -154,6 +155,10 @@ extension HostFunction {
                 "prefix", "of", .everything, [.init("list", "string[]"), .init("key", "string")],
                 returns: ["integer?", "string?"], native: true,
                 "Index and text of the longest prefix of the key in the list.")
+        case .randomBytes:
+            Definition(
+                "random", "bytes", .everything, [.init("count", "integer")], returns: ["string"],
+                "Cryptographically secure random bytes, at most \(SecretFunctions.maxRandomBytes).")
         case .timeNow:
             Definition("time", "now", .everything, [], returns: ["number"], "Seconds since 1970.")
         case .timeMonotonic:
@@ -292,7 +297,10 @@ extension HostFunction {
         case .jwtKeys:
             Definition(
                 "jwt", "keys", [.initialize, .test],
-                [.init("source", "moonraft.file|moonraft.secret"), .init("options?", "{algorithms: string[]}")],
+                [
+                    .init("source", "moonraft.file|moonraft.secret"),
+                    .init("options?", "{algorithms: string[]?, keys_max_age: number?}"),
+                ],
                 returns: ["moonraft.keys"], needs: .jwt, "A key set from a JWKS or PEM file, or a secret.")
         case .jwtDiscover:
             Definition(
@@ -423,7 +431,11 @@ extension HostFunction {
                 "Reserved for the test library.")
         }
     }
+}
 
+// MARK: Definitions that differ only in their names
+
+extension HostFunction {
     private static func log(_ level: String) -> Definition {
         Definition(
             "log", level, .everything, [.init("message", "string"), .init("fields?", "table<string, any>")],

@@ -93,6 +93,7 @@ final class HostFunctions {
             try TimeFunctions.run(function, call, context.clock)
         case .hashSHA256: try SecretFunctions.hash(call)
         case .hashHMAC: try SecretFunctions.hmac(call, context)
+        case .randomBytes: try SecretFunctions.random(call, context)
         case .secretEquals: try SecretFunctions.equals(call, context)
         case .secretLength: call.push(Int64(try context.secret(call, 0).count))
         case .secretVerifySHA256: try SecretFunctions.verifySHA256(call, context)

@@ -3,8 +3,10 @@ import MoonraftCryptography
 import MoonraftPluginSinks
 import MoonraftText
 
-/// `hash.*`, and the methods of secrets and files.
+/// `hash.*`, `random.bytes`, and the methods of secrets and files.
 package enum SecretFunctions {
+    static let maxRandomBytes = 1024
+
     package static func hash(_ call: HostCall) throws(HostError) {
         let bytes = try call.bytes(0, "bytes")
         call.charge(bytes.count / 64 + 50)
@@ -16,6 +18,18 @@ package enum SecretFunctions {
         let bytes = try call.bytes(1, "bytes")
         call.charge(bytes.count / 64 + 100)
         call.push(Hex.encode(HMACKey(.sha256, key).code(bytes).bytes))
+    }
+
+    static func random(_ call: HostCall, _ context: VMContext) throws(HostError) {
+        let count = Int(try call.integer(0, "count"))
+        guard (1...maxRandomBytes).contains(count) else { throw HostError("count must be 1 to \(maxRandomBytes)") }
+        call.charge(count / 64 + 100)
+        var bytes = context.plugin.environment.seed == nil ? Secret.random(count) : []
+        while bytes.count < count, let seed = context.plugin.environment.seed {
+            context.seededBlocks += 1
+            bytes += HashFunction.sha256.hash(Array("\(seed) \(context.seededBlocks)".utf8)).bytes
+        }
+        bytes.prefix(count).withUnsafeBytes { call.push($0) }
     }
 
     static func equals(_ call: HostCall, _ context: VMContext) throws(HostError) {

@@ -27,8 +27,8 @@ final class TokenFunctions {
     func keys(_ call: HostCall) throws(HostError) {
         let options = call.isNil(1) ? .map([]) : call.any(1)
         guard let pairs = options.pairs else { throw HostError("options must be a table") }
-        guard pairs.allSatisfy({ $0.key.string == "algorithms" && $0.value.items != nil }) else {
-            throw HostError("the options are { algorithms = { … } }")
+        guard pairs.allSatisfy({ ["algorithms", "keys_max_age"].contains($0.key.string) }) else {
+            throw HostError("the options are { algorithms = { … }, keys_max_age = SECONDS }")
         }
         let algorithms = try Self.algorithms(options)
         if call.isHandle(0, MOONRAFT_HANDLE_SECRET) {
@@ -37,7 +37,7 @@ final class TokenFunctions {
             // Only the members have the file. Any key lets `init` continue.
             try push(Self.fixed(ConfigValues.placeholder(0), [.hs256]), call)
         } else {
-            try push(follow(.file(context.file(call, 0, "source").path), algorithms), call)
+            try push(follow(.file(context.file(call, 0, "source").path), algorithms, options), call)
         }
     }
 
@@ -50,7 +50,7 @@ final class TokenFunctions {
         guard algorithms?.contains(where: \.isSymmetric) != true else {
             throw HostError("published keys cannot be used with HS algorithms")
         }
-        try push(follow(.issuer(options.issuer), algorithms, client: options.client), call)
+        try push(follow(.issuer(options.issuer), algorithms, call.any(0), client: options.client), call)
     }
 
     private static func algorithms(_ options: LuaValue) throws(HostError) -> Set<JWTAlgorithm>? {
@@ -75,17 +75,22 @@ final class TokenFunctions {
     }
 
     private func follow(
-        _ source: FollowedKeys.Source, _ algorithms: Set<JWTAlgorithm>?, client: LoginProvider.Client? = nil
+        _ source: FollowedKeys.Source, _ algorithms: Set<JWTAlgorithm>?, _ options: LuaValue,
+        client: LoginProvider.Client? = nil
     ) throws(HostError) -> Keys {
+        guard let maxAge = (options["keys_max_age"] ?? .number(FollowedKeys.defaultMaxAge)).number, maxAge.isFinite
+        else {
+            throw HostError("keys_max_age must be a number of seconds")
+        }
         let plugin = context.plugin
         let member = plugin.environment
         let environment = FollowedKeys.Environment(
             plugin: plugin.id, directory: member.keepsState ? member.sinkDirectory : nil, changes: member.keySetChanges,
-            monotonic: member.clock.monotonic, log: member.log)
+            clock: member.clock, log: member.log)
         do {
             return .followed(
                 try plugin.credentials.follow(
-                    source, algorithms: algorithms, client: client, environment))
+                    source, algorithms: algorithms, maxAge: maxAge, client: client, environment))
         } catch {
             throw HostError(error.message)
         }

@@ -25,6 +25,8 @@ package final class VMContext {
     let isCheck: Bool
     /// Whether the script has read a secret or file that only the members have. If it fails, it may work there.
     var hasUsedPlaceholder = false
+    /// How many blocks `random.bytes` has derived from the seed of a test.
+    var seededBlocks = 0
 
     package init(_ plugin: LoadedPlugin, role: VMRole, scope: HookScope, isCheck: Bool) {
         self.plugin = plugin

@@ -11,11 +11,16 @@ extension PluginIdentity {
         func bad(_ text: String) -> PluginVM.Failure {
             PluginVM.Failure(kind: .result, message: "authn's table: \(text)")
         }
+        func flag(_ name: String) throws(PluginVM.Failure) -> Bool {
+            guard let flag = (value[name] ?? .boolean(false)).boolean else { throw bad("\(name) must be a boolean") }
+            return flag
+        }
+        let isExternal = try flag("external")
+        let isBearer = try flag("bearer")
+        let isUnprivileged = try flag("unprivileged")
         var user = ""
         var roles: [String] = []
         var expires = request.credential.expires
-        var isExternal = false
-        var isBearer = false
         var cache = cached
         var session: [UInt8] = []
         for pair in value.pairs ?? [] {
@@ -36,12 +41,7 @@ extension PluginIdentity {
             case "expires":
                 guard let number = pair.value.number, number.isFinite else { throw bad("expires must be a number") }
                 expires = min(number, expires ?? .infinity)
-            case "external":
-                guard let flag = pair.value.boolean else { throw bad("external must be a boolean") }
-                isExternal = flag
-            case "bearer":
-                guard let flag = pair.value.boolean else { throw bad("bearer must be a boolean") }
-                isBearer = flag
+            case "external", "bearer", "unprivileged": break
             case "session":
                 guard let bytes = pair.value.bytes, (1...256).contains(bytes.count) else {
                     throw bad("session must be a string of 1 to 256 bytes")
@@ -58,9 +58,9 @@ extension PluginIdentity {
         guard !user.isEmpty else { throw bad("user is missing") }
         var login: PluginLogin?
         if case .password(_, let password) = request.credential {
-            // A login does not record whether it is external, so the hook must be asked again.
-            if isExternal && !isBearer && session.isEmpty {
-                throw bad("external needs session or bearer for a password")
+            // A login does not record these flags, so the hook must be asked again.
+            if (isExternal || isUnprivileged) && !isBearer && session.isEmpty {
+                throw bad("\(isExternal ? "external" : "unprivileged") needs session or bearer for a password")
             }
             login = PluginLogin(
                 token: isBearer ? String(decoding: password, as: UTF8.self) : "", plugin: plugin.id,
@@ -70,7 +70,7 @@ extension PluginIdentity {
         }
         let identity = PluginIdentity(
             user: user, roles: roles, peer: request.peer, source: .plugin, expires: expires, isExternal: isExternal,
-            login: login)
+            isUnprivileged: isUnprivileged, login: login)
         return (identity, cache)
     }
 }

@@ -7,4 +7,24 @@ extension PluginSet {
     package func refreshKeySets() {
         for keys in plugins.flatMap(\.credentials.keySets) { keys.refreshIfDue() }
     }
+
+    /// Families about the key sets, with the labels `plugin` and `source`.
+    func keySetMetricFamilies() -> [MetricFamily] {
+        func family(_ name: String, _ help: String, _ value: (FollowedKeys) -> Double) -> MetricFamily {
+            var samples: [MetricSample] = []
+            for plugin in plugins where plugin.mode != .off {
+                // A binding can follow one source with different options, but a series must be unique.
+                let values = Dictionary(
+                    plugin.credentials.keySets.map { ($0.source.name, value($0)) }, uniquingKeysWith: min)
+                samples += values.sorted { $0.key < $1.key }.map {
+                    MetricSample(labels: [("plugin", plugin.id), ("source", $0.key)], value: $0.value)
+                }
+            }
+            return MetricFamily(name: "moonraft_plugin_key_set_\(name)", kind: .gauge, help: help, samples: samples)
+        }
+        return [
+            family("up", "0 while a key set cannot be refreshed, else 1.") { $0.isFailing ? 0 : 1 },
+            family("expiry_seconds", "When a key set expires unless it is refreshed, in seconds since 1970.", \.expiry),
+        ]
+    }
 }

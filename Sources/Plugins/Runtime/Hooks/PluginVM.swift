@@ -93,7 +93,7 @@ final class PluginVM {
         defer { table.deallocate() }
         var options = moonraft_vm_options()
         options.memory_bytes = memory
-        options.seed = plugin.environment.seed
+        options.seed = plugin.environment.seed ?? .random(in: .min ... .max)
         options.hook_period = plugin.environment.hookPeriod
         options.functions = UnsafePointer(table.baseAddress)
         options.function_count = Int32(table.count)

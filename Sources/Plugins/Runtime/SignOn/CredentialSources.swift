@@ -28,12 +28,16 @@ final class CredentialSources: Sendable {
     }
 
     func follow(
-        _ source: FollowedKeys.Source, algorithms: Set<JWTAlgorithm>?, client: LoginProvider.Client?,
+        _ source: FollowedKeys.Source, algorithms: Set<JWTAlgorithm>?, maxAge: Double, client: LoginProvider.Client?,
         _ environment: FollowedKeys.Environment
     ) throws(JWTError) -> FollowedKeys {
-        let known = (keySets + inherited).first { $0.source == source && $0.algorithms == algorithms }
+        let known = (keySets + inherited).first {
+            $0.source == source && $0.algorithms == algorithms && $0.maxAge == maxAge
+        }
         let keys =
-            if let known { known } else { try FollowedKeys(source, algorithms: algorithms, environment) }
+            if let known { known } else {
+                try FollowedKeys(source, algorithms: algorithms, maxAge: maxAge, environment)
+            }
         try entries.withLock { entries throws(JWTError) in
             if entries.contains(where: { $0.keys === keys && $0.client == client }) { return }
             guard entries.count < Self.maxKeySets else { throw JWTError("more than \(Self.maxKeySets) key sets") }

@@ -6,10 +6,19 @@ import MoonraftThreads
 import Synchronization
 
 /// The last good key set of a file or an issuer. Any thread may use it. A refresh can hang, so it runs on a temporary thread.
+///
+/// A set that cannot be refreshed expires. Otherwise, whoever can block the refresh could use a withdrawn key for ever.
 package final class FollowedKeys: Sendable {
     enum Source: Hashable {
         case file(String)
         case issuer(OpenIDIssuer)
+
+        var name: String {
+            switch self {
+            case .file(let path): path
+            case .issuer(let issuer): issuer.url
+            }
+        }
     }
 
     /// What it needs from its plugin and its member.
@@ -18,7 +27,7 @@ package final class FollowedKeys: Sendable {
         /// Where the keys of issuers are saved. Nil in tools and in the tests of plugins, which make no requests.
         let directory: String?
         let changes: KeySetChanges
-        let monotonic: @Sendable () -> Double
+        let clock: PluginClock
         let log: @Sendable (PluginLogEntry) -> Void
     }
 
@@ -33,40 +42,55 @@ package final class FollowedKeys: Sendable {
         var documents: Documents?
         var keys: JWTKeySet?
         var endpoints: OpenIDEndpoints?
+        /// When the source last had these keys, in seconds since 1970; nil if it has never been read.
+        var confirmedAt: Double?
         /// When the present series of failures was last logged.
         var failureLoggedAt: Double?
     }
 
+    /// Long enough for an outage over a long weekend, and for the operator's response to it.
+    static let defaultMaxAge = 7.0 * 86_400
     private static let fileSeconds = 2.0
     private static let failureLogSeconds = 300.0
     private static let maxDocumentBytes = ProviderClient.maxResponseBytes
 
     let source: Source
     let algorithms: Set<JWTAlgorithm>?
+    /// Seconds after the last successful refresh at which the keys expire.
+    let maxAge: Double
     private let environment: Environment
     private let state: Mutex<State>
 
     /// A file must have usable keys now. An issuer is not asked yet: its outage must not keep a member from starting.
     init(
-        _ source: Source, algorithms: Set<JWTAlgorithm>?, _ environment: Environment
+        _ source: Source, algorithms: Set<JWTAlgorithm>?, maxAge: Double, _ environment: Environment
     ) throws(JWTError) {
         self.source = source
         self.algorithms = algorithms
+        self.maxAge = maxAge
         self.environment = environment
         let interval = if case .issuer(let issuer) = source { issuer.refreshSeconds } else { Self.fileSeconds }
+        guard maxAge >= 2 * interval else {
+            throw JWTError("keys_max_age must be at least twice the time between refreshes")
+        }
         state = Mutex(State(schedule: RefreshSchedule(interval: interval)))
-        if issuer == nil { try use(read()) } else { restore() }
+        if issuer == nil { try use(read(), confirmedAt: environment.clock.now()) } else { restore() }
     }
 
     var issuer: OpenIDIssuer? { if case .issuer(let issuer) = source { issuer } else { nil } }
-    /// Nil until the issuer has been reached.
+    /// Nil until the issuer has been reached, and after the keys have expired.
     var current: JWTKeySet? { state.withLock { $0.keys } }
     var endpoints: OpenIDEndpoints? { state.withLock { $0.endpoints } }
     package var isRefreshing: Bool { state.withLock { $0.schedule.isRunning } }
+    var isFailing: Bool { state.withLock { $0.schedule.isFailing(now: environment.clock.monotonic()) } }
+    /// Seconds since 1970; 0 if there have never been keys.
+    var expiry: Double { state.withLock { $0.confirmedAt.map { $0 + maxAge } ?? 0 } }
 
+    /// The member calls it every second.
     @discardableResult
     func refreshIfDue() -> Bool {
-        let now = environment.monotonic()
+        expireIfDue()
+        let now = environment.clock.monotonic()
         guard state.withLock({ $0.schedule.begin(now: now) }) else { return false }
         OwnedThread(name: "keys") { [self] in refresh() }.detach()
         return true
@@ -75,25 +99,45 @@ package final class FollowedKeys: Sendable {
     /// Asks for newer keys than those that could not verify a token. Returns whether they may come, or have come.
     func demandKeys(for token: [UInt8], newerThan tried: JWTKeySet?) -> Bool {
         guard environment.directory != nil else { return false }
-        let now = environment.monotonic()
+        let now = environment.clock.monotonic()
         state.withLock { $0.schedule.demand(for: token.hashValue, now: now) }
         return refreshIfDue() || isRefreshing || current !== tried
+    }
+
+    private func expireIfDue() {
+        let now = environment.clock.now()
+        let hasExpired = state.withLock { state in
+            guard state.keys != nil, let confirmedAt = state.confirmedAt, now >= confirmedAt + maxAge else {
+                return false
+            }
+            state.keys = nil
+            state.documents = nil
+            return true
+        }
+        guard hasExpired else { return }
+        environment.changes.add()
+        log(.error, "key set has expired")
     }
 
     private func refresh() {
         var failure: JWTError?
         do {
             let documents = try read()
-            if documents != state.withLock({ $0.documents }) {
-                try use(documents)
+            let time = environment.clock.now()
+            let isUnchanged = state.withLock { state in
+                if state.documents == documents { state.confirmedAt = time }
+                return state.documents == documents
+            }
+            if !isUnchanged {
+                try use(documents, confirmedAt: time)
                 environment.changes.add()
                 log(.info, "key set has changed")
             }
-            save(documents)
+            save(documents, confirmedAt: time)
         } catch {
             failure = error
         }
-        let now = environment.monotonic()
+        let now = environment.clock.monotonic()
         let loggedAt = state.withLock { $0.failureLoggedAt }
         if let failure, now >= (loggedAt ?? -.infinity) + Self.failureLogSeconds {
             log(.warning, "key set cannot be refreshed", reason: failure.message)
@@ -120,7 +164,7 @@ package final class FollowedKeys: Sendable {
         }
     }
 
-    private func use(_ documents: Documents) throws(JWTError) {
+    private func use(_ documents: Documents, confirmedAt: Double) throws(JWTError) {
         let keys = try JWTKeySet(file: documents.keys, algorithms: algorithms)
         var endpoints: OpenIDEndpoints?
         if let issuer { endpoints = try OpenIDEndpoints(documents.discovery, of: issuer) }
@@ -129,43 +173,48 @@ package final class FollowedKeys: Sendable {
             $0.documents = documents
             $0.keys = keys
             $0.endpoints = endpoints
+            $0.confirmedAt = confirmedAt
         }
     }
 
     private func log(_ level: PluginLogEntry.Level, _ message: String, reason: String? = nil) {
-        var fields: [(name: String, value: String)] =
-            switch source {
-            case .file(let path): [("file", path)]
-            case .issuer(let issuer): [("issuer", issuer.url)]
-            }
+        var fields = [(name: issuer == nil ? "file" : "issuer", value: source.name)]
         if let reason { fields.append(("reason", reason)) }
         environment.log(PluginLogEntry(plugin: environment.plugin, level: level, message: message, fields: fields))
     }
 
     // MARK: Restarts
 
-    /// Has the two documents of an issuer, each as a line of Base64.
+    /// Has the two documents of an issuer, each as a line of Base64, and a line with the time of their refresh.
     private var savedFile: AtomicFile? {
         guard let issuer, let directory = environment.directory else { return nil }
         let digest = HashFunction.sha256.hash(Array("\(environment.plugin) \(issuer.url) \(issuer.discoveryURL)".utf8))
         return AtomicFile(directory: directory, name: ".keys-\(Hex.encode(digest.bytes.prefix(8)))")
     }
 
-    private var savedDocuments: Documents? {
+    private var saved: (documents: Documents, confirmedAt: Double)? {
         guard let text = try? savedFile?.read(maximum: 3 * Self.maxDocumentBytes) else { return nil }
-        let lines = text.split(separator: "\n").compactMap { Base64.decode(Array($0.utf8)) }
-        return lines.count == 2 ? Documents(discovery: lines[0], keys: lines[1]) : nil
+        let lines = text.split(separator: "\n")
+        guard lines.count == 3, let discovery = Base64.decode(Array(lines[0].utf8)),
+            let keys = Base64.decode(Array(lines[1].utf8)), let time = Int64(lines[2])
+        else { return nil }
+        return (Documents(discovery: discovery, keys: keys), Double(time))
     }
 
     /// The next refresh replaces a damaged file.
     private func restore() {
-        if let savedDocuments { try? use(savedDocuments) }
+        guard let saved else { return }
+        try? use(saved.documents, confirmedAt: min(saved.confirmedAt, environment.clock.now()))
+        expireIfDue()
     }
 
-    private func save(_ documents: Documents) {
-        guard let savedFile, documents != savedDocuments else { return }
+    private func save(_ documents: Documents, confirmedAt: Double) {
+        guard let savedFile else { return }
+        // Most refreshes need no write. After a restart, the keys then expire a little early.
+        if let saved, saved.documents == documents, abs(confirmedAt - saved.confirmedAt) < maxAge / 100 { return }
         do {
-            try savedFile.replace("\(Base64.encode(documents.discovery))\n\(Base64.encode(documents.keys))\n")
+            try savedFile.replace(
+                "\(Base64.encode(documents.discovery))\n\(Base64.encode(documents.keys))\n\(Int64(confirmedAt))\n")
         } catch {
             log(.warning, "key set cannot be saved for a restart", reason: error.message)
         }

@@ -4,9 +4,13 @@ struct RefreshSchedule {
     /// ``retrySeconds``.
     static let burst = 3.0
     static let retrySeconds = 5.0
+    /// A refresh that takes longer counts as failing.
+    static let hangingSeconds = 60.0
 
     private let interval: Double
     private(set) var isRunning = false
+    private var begunAt = 0.0
+    private var hasFailed = false
     private var due = -Double.infinity
     private var isDemanded = false
     /// When a demand is next served.
@@ -30,11 +34,15 @@ struct RefreshSchedule {
         if now < due { nextDemand = max(nextDemand, now - (Self.burst - 1) * Self.retrySeconds) + Self.retrySeconds }
         isDemanded = false
         isRunning = true
+        begunAt = now
         return true
     }
 
+    func isFailing(now: Double) -> Bool { hasFailed || (isRunning && now > begunAt + Self.hangingSeconds) }
+
     mutating func end(hasSucceeded: Bool, now: Double) {
         isRunning = false
+        hasFailed = !hasSucceeded
         due = now + (hasSucceeded ? interval : min(interval, Self.retrySeconds))
     }
 }

@@ -262,6 +262,7 @@ final class PluginUnderTest {
             pairs.append(("roles", .array(identity.roles.map { .text($0) })))
             if let session = identity.login?.session, !session.isEmpty { pairs.append(("session", .string(session))) }
             if identity.isExternal { pairs.append(("external", .boolean(true))) }
+            if identity.isUnprivileged { pairs.append(("unprivileged", .boolean(true))) }
             if let expires = identity.expires { pairs.append(("expires", .number(expires))) }
         case .pass, .needsWorker, .needsReadIndex, .needsKeys: pairs = [("verdict", .text("pass"))]
         case .deny: pairs = [("verdict", .text("deny"))]

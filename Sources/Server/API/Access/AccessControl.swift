@@ -90,14 +90,15 @@ final class AccessControl {
 
     /// Authorizes a request that the server makes for a user whose call may have ended.
     ///
-    /// - Parameter caller: the user as it was at its first request.
+    /// - Parameter earlier: the user as it was at its first request.
     func authorize(
-        _ caller: Caller, _ method: Method, _ message: UnsafeRawBufferPointer, isCurrent: Bool
+        again earlier: SignedInUser, _ method: Method, _ message: UnsafeRawBufferPointer, isCurrent: Bool
     ) -> Authorization {
         refresh()
-        guard let user = user(caller) else {
+        guard let current = user(earlier.caller) else {
             return isCurrent ? (.deny(.invalidToken), nil) : (.wait(for: .readIndex), nil)
         }
+        let user = earlier.pluginIdentity.map { SignedInUser(current, identifiedAs: $0) } ?? current
         return authorize(user, method, message, isCurrent: isCurrent)
     }
 
@@ -247,10 +248,14 @@ final class AccessControl {
 
     func user(identifiedAs identity: PluginIdentity) -> Result<SignedInUser, RPCStatus> {
         let name = AuthName(identity.user)
-        guard identity.isExternal else { return user(name).map { .success($0) } ?? .failure(.permissionDenied) }
+        guard identity.isExternal else {
+            guard let user = user(name) else { return .failure(.permissionDenied) }
+            if identity.isUnprivileged && user.permissions.isRoot { return .failure(.rootByName) }
+            return .success(SignedInUser(user, identifiedAs: identity))
+        }
         guard node.status.featureLevel >= .version07 else { return .failure(.externalUsersNeedUpgrade) }
         let user = user(for: Principal(name: name, externalRoles: ExternalRoles(identity.roles)))
-        return user.map { .success($0) } ?? .failure(.nameIsTaken)
+        return user.map { .success(SignedInUser($0, identifiedAs: identity)) } ?? .failure(.nameIsTaken)
     }
 
     /// Whether the call has a valid token of the cluster's users, as opposed to one that a plugin must check.
@@ -277,6 +282,9 @@ final class AccessControl {
 extension RPCStatus {
     fileprivate static let externalUsersNeedUpgrade = RPCStatus(
         .failedPrecondition, "moonraft: users without an account in the cluster need feature level 0.7")
+    fileprivate static let rootByName = RPCStatus(
+        .permissionDenied,
+        "moonraft: the name in a token cannot select a user with the role root; use user_roles or group_roles")
     fileprivate static let nameIsTaken = RPCStatus(
         .permissionDenied, "moonraft: the cluster has its own user of this name; delete it, or set user_prefix")
 }

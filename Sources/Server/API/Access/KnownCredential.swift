@@ -15,7 +15,7 @@ final class KnownCredential {
     let isLogin: Bool
     /// Its user while authentication is on.
     var user: SignedInUser? { didSet { userIdentity = nil } }
-    /// That user as hooks see it.
+    /// That user as hooks see it, if no plugin knows the certificate.
     var userIdentity: PluginIdentity?
 
     init(_ token: [UInt8], _ identity: PluginIdentity, until: Double, epoch: UInt64, isLogin: Bool) {

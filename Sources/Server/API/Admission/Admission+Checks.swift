@@ -74,7 +74,7 @@ extension Admission {
         // Without a leader, the member cannot know whether permissions have changed. It then uses its local copy.
         let trustsItsState = canDecideNow || (isServedWithoutLeader && !context.status.hasLeader)
         let (decision, user) =
-            client?.caller.map { access.authorize($0, method, message, isCurrent: trustsItsState) }
+            client?.user.map { access.authorize(again: $0, method, message, isCurrent: trustsItsState) }
             ?? access.authorize(call, method, message, isCurrent: trustsItsState)
         // A denial must wait too, because the next leader may know of a permission that this member has not applied.
         guard decision.isAllowed || canDecideNow else {

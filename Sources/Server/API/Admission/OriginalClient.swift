@@ -1,6 +1,5 @@
 import MoonraftPluginRuntime
 import MoonraftRPC
-import MoonraftStateMachine
 
 /// The client for whom a service makes requests, for example for a lock. Its identity is read while the call is open,
 /// because a closed call no longer has it.
@@ -9,7 +8,7 @@ final class OriginalClient {
     /// What plugins see while authentication is off. Nil without plugins.
     let identity: CallerIdentity?
     /// The cluster's user as it was at the first request; nil while authentication is off.
-    var caller: Caller?
+    var user: SignedInUser?
 
     init(_ call: ServerCall, _ path: RequestPath) {
         self.call = call

@@ -23,7 +23,7 @@ extension RequestPath {
         let admission = Admission(Request(client.call, self), method, [.size] + [AdmissionCheck].message, for: client)
         message.withUnsafeBytes { bytes in
             admission.run(bytes) { [self] request, rejection, admitted in
-                if rejection == nil { client.caller = client.caller ?? request.caller }
+                if rejection == nil { client.user = client.user ?? request.user }
                 let final = [UInt8](admitted)
                 let hasOtherKeys = method == .txn && request.original != nil && !Self.haveSameKeys(final, message)
                 if let status = rejection ?? (hasOtherKeys ? .changedKeys : nil) {
@@ -47,7 +47,7 @@ extension RequestPath {
     /// - Returns: why it must leave; nil if it may stay.
     func rejection(of client: OriginalClient, holding key: [UInt8]) -> RPCStatus? {
         guard access.isAuthEnabled else { return nil }
-        guard let caller = client.caller else { return RPCStatus(ApplyError.userNameEmpty) }
+        guard let caller = client.user?.caller else { return RPCStatus(ApplyError.userNameEmpty) }
         guard let user = access.user(caller) else { return .invalidToken }
         return key.withUnsafeBytes { user.permissions.allows(.write, key: $0) } ? nil : .permissionDenied
     }

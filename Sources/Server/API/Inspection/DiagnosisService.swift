@@ -128,8 +128,8 @@ final class DiagnosisService {
     private func trail(of call: ServerCall, inSession session: String) -> AuditTrail? {
         let empty = UnsafeRawBufferPointer(start: nil, count: 0)
         switch sessions.proof(of: session) {
-        case .user(let caller, _): return path.gate?.trail(call, .diagnose, empty, path.access.user(caller))
-        case .plugins(let identity, _):
+        case .user(let caller, nil): return path.gate?.trail(call, .diagnose, empty, path.access.user(caller))
+        case .user(_, let identity?), .plugins(let identity, _):
             let known = PluginIdentity(
                 user: identity.user, roles: identity.roles, peer: "\(call.peer)", source: .plugin)
             return path.gate?.trail(call, .diagnose, empty, known: known)
@@ -161,9 +161,9 @@ final class DiagnosisService {
     private func isValid(_ proof: EmergencySessions.Proof) -> Bool {
         let now = timeSince1970().inSeconds
         switch proof {
-        case .user(let caller, let expires):
+        case .user(let caller, let identity):
             return path.access.isAuthEnabled && path.access.user(caller)?.permissions.isRoot == true
-                && now < expires ?? .infinity
+                && now < identity?.expires ?? .infinity
         case .plugins(let identity, let generation):
             return !path.access.isAuthEnabled && path.gate?.generation == generation
                 && now < identity.expires ?? .infinity
@@ -177,8 +177,8 @@ final class DiagnosisService {
     ) {
         let auth = context.node.auth
         let name = AuthName(login.name)
-        func asUser(_ caller: Caller, until expires: Double? = nil) -> Result<EmergencySessions.Proof, RPCStatus> {
-            let proof = EmergencySessions.Proof.user(caller, expires: expires)
+        func asUser(_ caller: Caller, _ identity: PluginIdentity? = nil) -> Result<EmergencySessions.Proof, RPCStatus> {
+            let proof = EmergencySessions.Proof.user(caller, identity: identity)
             return isValid(proof) ? .success(proof) : .failure(.permissionDenied)
         }
         func askPlugins(else status: RPCStatus) {
@@ -191,7 +191,7 @@ final class DiagnosisService {
                     result.flatMap { identity, _ in
                         if auth.isEnabled {
                             return access.user(identifiedAs: identity).flatMap {
-                                asUser($0.caller, until: identity.expires)
+                                asUser($0.caller, $0.policyIdentity)
                             }
                         }
                         return gate.mayAdminister(identity)

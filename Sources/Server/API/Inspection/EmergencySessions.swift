@@ -8,8 +8,8 @@ import Synchronization
 final class EmergencySessions: Sendable {
     /// What has made the user an administrator. A session ends when that changes.
     enum Proof {
-        /// - Parameter expires: the end of the credential, in seconds since 1970.
-        case user(Caller, expires: Double? = nil)
+        /// - Parameter identity: set if a plugin has identified the user.
+        case user(Caller, identity: PluginIdentity? = nil)
         case plugins(PluginIdentity, generation: UInt64)
     }
 

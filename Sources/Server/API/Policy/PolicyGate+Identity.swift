@@ -121,8 +121,9 @@ extension PolicyGate: PluginAuthenticator {
         return identity
     }
 
-    /// The identity of a user of the cluster. It is created again when another user calls on the connection.
+    /// The identity of a caller while authentication is on. It is created again when another user calls on the connection.
     func identity(of user: SignedInUser, _ call: ServerCall) -> PluginIdentity {
+        if let identity = user.policyIdentity { return identity }
         if let known = call.connectionState as? PluginIdentity, known.source == .core, known.user == user.name.text,
             known.roles == user.roleNames
         {
@@ -131,8 +132,7 @@ extension PolicyGate: PluginAuthenticator {
         let credential = (call.connectionState as? KnownCredential).flatMap { $0.user === user ? $0 : nil }
         if let identity = credential?.userIdentity { return identity }
         let identity = PluginIdentity(
-            user: user.name.text, roles: user.roleNames, peer: "\(call.peer)", source: .core,
-            expires: credential?.identity.expires)
+            user: user.name.text, roles: user.roleNames, peer: "\(call.peer)", source: .core)
         if let credential { credential.userIdentity = identity } else { call.connectionState = identity }
         return identity
     }

@@ -20,7 +20,8 @@ enum WhoAmI {
             case .success(let caller):
                 var response = Moonraftpb_WhoAmIResponse()
                 response.user = caller.user
-                response.roles = caller.roles
+                // Only these give permissions.
+                response.roles = request.user?.roleNames ?? caller.roles
                 response.administrator = request.isFromAdministrator
                 if !wanted.key.isEmpty { response.denial = denial(of: wanted, to: caller, request) ?? "" }
                 request.respond(response.encoded)

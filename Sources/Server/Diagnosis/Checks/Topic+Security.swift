@@ -1,6 +1,6 @@
 import MoonraftProgress
 
-// The checks of certificates and ports.
+// The checks of certificates, key sets and ports.
 
 extension Topic {
     private static let certificateNoticeDays = 14
@@ -71,6 +71,36 @@ extension Topic {
                     ]),
             ]),
         Topic(
+            title: "A key set cannot be refreshed",
+            checks: [
+                Check(
+                    name: "key-set-stale", severity: .warning,
+                    advice: #"The line "key set cannot be refreshed" in the log has the reason."#,
+                    detector: .member { member in
+                        member.failingKeySets.filter { $0.secondsLeft > 0 }.map {
+                            "\($0.subject) cannot be refreshed. Its tokens will be rejected in \(Quantity.period($0.secondsLeft))."
+                        }
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftKeySetStale", .warning, for: "30m", Alert.failing("key-set-stale"),
+                            summary: "{{ $labels.instance }} cannot refresh the keys of an identity provider.")
+                    ]),
+                Check(
+                    name: "key-set-expired", severity: .critical,
+                    advice: #"The line "key set cannot be refreshed" in the log has the reason."#,
+                    detector: .member { member in
+                        member.failingKeySets.filter { $0.secondsLeft <= 0 }.map {
+                            "\($0.subject) has expired or has never been read, so its tokens are rejected."
+                        }
+                    },
+                    alerts: [
+                        Alert(
+                            "MoonraftKeySetExpired", .critical, for: "1m", Alert.failing("key-set-expired"),
+                            summary: "{{ $labels.instance }} has no valid keys of an identity provider.")
+                    ]),
+            ]),
+        Topic(
             title: "A port is open to everybody",
             checks: [
                 Check(
@@ -108,6 +138,16 @@ extension Topic {
 }
 
 extension MemberRecord {
+    fileprivate var failingKeySets: [(subject: String, secondsLeft: Double)] {
+        series("moonraft_plugin_key_set_up", equal: 0).map { labels in
+            let expiry = metrics.now["moonraft_plugin_key_set_expiry_seconds"][labels] ?? 0
+            return (
+                "The key set of \(labels["source"] ?? "") in the plugin \(labels["plugin"] ?? "")",
+                expiry - Double(time)
+            )
+        }
+    }
+
     /// The certificates and the revocation lists in use.
     fileprivate var certificates: [(subject: String, secondsLeft: Double, isRevocationList: Bool)] {
         metrics.now["moonraft_tls_certificate_expiry_seconds"].map { labels, expiry in
