@@ -57,8 +57,7 @@ check_swift() {
 }
 
 has_header() {
-    printf '#if !__has_include(<%s>)\n#error\n#endif\n' "$1" |
-        "$(command -v clang || echo cc)" -x c++ -fsyntax-only - 2>/dev/null
+    "$(command -v clang || echo cc)" -x c++ -fsyntax-only - 2>/dev/null <<<"#if !__has_include(<$1>)"$'\n#error\n#endif'
 }
 
 # What a package provides can also come from elsewhere, for example Python from pyenv.

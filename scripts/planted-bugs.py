@@ -2,7 +2,7 @@
 """Checks that the simulator finds the bugs of Tests/planted-bugs.md.
 
 It copies the sources to .build-sim-mutations/tree, plants all bugs there, and builds the simulator from this copy. Then
-it runs the simulator once for each bug, two at a time. A run that ends with an error has found its bug.
+it runs the simulator once for each bug, two at a time. A run has found its bug if it ends with the expected failure.
 
     scripts/planted-bugs.py              all bugs
     scripts/planted-bugs.py NAME...      these bugs
@@ -26,6 +26,7 @@ USUAL_SEEDS = 60
 BUG = re.compile(r"^### (\w+)\n(.*?)(?=^##|\Z)", re.M | re.S)
 EDIT = re.compile(r"^```diff\n--- (\S+)\n(.*?)^```$", re.M | re.S)
 SEEDS = re.compile(r"Seeds to try:\s+(\d+)(,\s+only\s+mistakes)?")
+EXPECTED = re.compile(r"Expected:\s+`([^`]+)`")
 
 # Every module with bugs gets this file. The module's code calls `planted`.
 SWITCH = """import Glibc
@@ -41,11 +42,15 @@ func planted(_ bug: PlantedBug) -> Bool { PlantedBug.active == bug }
 
 
 def read_bugs():
-    """For each bug its number of seeds and whether only mistakes count, and all edits as (bug, file, lines to find, lines to put there)."""
+    """For each bug its number of seeds, whether only mistakes count, and the pattern of the expected failure.
+
+    Also all edits as (bug, file, lines to find, lines to put there).
+    """
     seeds, edits = {}, []
     for name, text in BUG.findall((ROOT / "Tests/planted-bugs.md").read_text()):
-        number = SEEDS.search(text)
-        seeds[name] = (int(number[1]), bool(number[2])) if number else (USUAL_SEEDS, False)
+        number, expected = SEEDS.search(text), EXPECTED.search(text)
+        tried = (int(number[1]), bool(number[2])) if number else (USUAL_SEEDS, False)
+        seeds[name] = (*tried, expected[1] if expected else "")
         for path, lines in EDIT.findall(text):
             lines = lines.splitlines(keepends=True)
             old = "".join(line[1:] for line in lines if line[0] != "+")
@@ -100,7 +105,7 @@ def build():
     return str(BUILD / "release/moonraft-sim")
 
 
-def find(program, name, seeds, only_mistakes):
+def find(program, name, seeds, only_mistakes, expected):
     """Returns whether the simulator found the bug, and prints where."""
     start = time.monotonic()
     # Without a backtrace, a trap ends the process at once.
@@ -110,8 +115,11 @@ def find(program, name, seeds, only_mistakes):
         env={VARIABLE: name, "SWIFT_BACKTRACE": "enable=no"})
     reason = re.search(r"^.*Fatal error.*$|^seed \d+ FAILED.*$", run.stdout, re.M)
     seed = re.search(r"^seed (\d+) (?:FAILED|trapped)", run.stdout, re.M)
-    found = run.returncode != 0
-    verdict = "seed %s" % (seed[1] if seed else "?") if found else "NOT FOUND in %d seeds" % seeds
+    found = bool(run.returncode != 0 and reason and re.search(expected, reason[0]))
+    if found:
+        verdict = "seed %s" % (seed[1] if seed else "?")
+    else:
+        verdict = "ANOTHER FAILURE" if run.returncode != 0 else "NOT FOUND in %d seeds" % seeds
     print("%-32s %-10s %5.1f s  %s" % (name, verdict, time.monotonic() - start, reason[0][:150] if reason else ""), flush=True)
     return found
 

@@ -429,8 +429,9 @@ import Testing
         #expect(scenario[2].core.role == .leader)
     }
 
-    @Test func p13_aCandidateLearnsFromALearnerThatTheLeaderWasRemoved() throws {
-        var scenario = try cluster("voters=1,2 learners=3")
+    @Test(arguments: ["on", "off"]) func p13_aCandidateLearnsFromALearnerThatTheLeaderWasRemoved(preVote: String) throws
+    {
+        var scenario = try cluster("voters=1,2 learners=3 prevote=\(preVote)")
         try scenario.play("change 1 remove=1\nready 1\npersist 1\ndeliver 2\nready 2\npersist 2\nready 2\ndeliver 1")
         // Only the learner hears that the removal is committed. Then the removed leader is gone.
         try scenario.play("cut 2\nquietly\nheal\ncut 1")
@@ -442,8 +443,8 @@ import Testing
         #expect(scenario[2].core.role == .leader)
     }
 
-    @Test func p13_aCandidateAlsoLearnsItFromALearnerWithAnOlderTerm() throws {
-        var scenario = try cluster("voters=1,2 learners=3")
+    @Test(arguments: ["on", "off"]) func p13_aCandidateAlsoLearnsItFromALearnerWithAnOlderTerm(preVote: String) throws {
+        var scenario = try cluster("voters=1,2 learners=3 prevote=\(preVote)")
         try scenario.play("change 1 remove=1\nready 1\npersist 1\ndeliver 2\nready 2\npersist 2\nready 2\ndeliver 1")
         // The learner also has a longer log, so it grants no pre-vote.
         try scenario.play("propose 1 a\ncut 2\nquietly\nheal\ncut 1")

@@ -23,8 +23,11 @@ final class Asked: ResponseWaiter, @unchecked Sendable {
     var requester: String?
     /// The report about its proposal, if that took long.
     var late: FinishedProposal?
+    var hasGivenUp = false
 
     init(requester: String? = nil) { self.requester = requester }
+
+    func isAbandoned(at now: Instant) -> Bool { hasGivenUp }
 
     func finished(_ proposal: FinishedProposal) { late = proposal }
 
@@ -35,7 +38,7 @@ final class Asked: ResponseWaiter, @unchecked Sendable {
     }
 
     fileprivate func waiter<Other>(_ response: @escaping @Sendable (Other) -> Response) -> Waiter<Other> {
-        Waiter(requester: requester) { self.record($0.map(response)) }
+        Waiter(requester: requester, owner: self) { self.record($0.map(response)) }
     }
 
     private func record(_ result: Result<Response, NodeError>) {
@@ -96,11 +99,18 @@ final class Waiter<Value: Sendable>: ResponseWaiter {
     let loopIndex = 0
     let requester: String?
     private let body: @Sendable (Result<Value, NodeError>) -> Void
+    private let owner: Asked?
 
-    init(requester: String? = nil, _ body: @escaping @Sendable (Result<Value, NodeError>) -> Void = { _ in }) {
+    init(
+        requester: String? = nil, owner: Asked? = nil,
+        _ body: @escaping @Sendable (Result<Value, NodeError>) -> Void = { _ in }
+    ) {
         self.requester = requester
+        self.owner = owner
         self.body = body
     }
+
+    func isAbandoned(at now: Instant) -> Bool { owner?.hasGivenUp ?? false }
 
     func replicaResponded(_ response: Result<Value, NodeError>) { body(response) }
 }

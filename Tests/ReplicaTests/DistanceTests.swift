@@ -7,10 +7,10 @@ import Testing
 
 /// What distant members complete in one round trip. In most tests no acknowledgement reaches the leader, which is member 1.
 @Suite struct DistanceTests {
-    private func cluster(voters: Int = 3, roundTrip: Duration = .milliseconds(40), isUpgraded: Bool = true) throws
-        -> Cluster
-    {
-        let cluster = try Cluster.led(voters)
+    private func cluster(
+        voters: Int = 3, roundTrip: Duration = .milliseconds(40), isUpgraded: Bool = true, offersCommits: Bool = true
+    ) throws -> Cluster {
+        let cluster = try Cluster.led(voters) { if offersCommits { $0.replica.offersCommits = true } }
         if isUpgraded { try cluster.introduceAll() }
         for id in cluster.ids {
             for peer in cluster.ids where peer != id { try cluster.give(.roundTripMeasured(peer, roundTrip), to: id) }
@@ -45,6 +45,14 @@ import Testing
         for cluster in try [cluster(roundTrip: .microseconds(900)), cluster(voters: 5), cluster(isUpgraded: false)] {
             #expect(try cluster.put("a", by: 2).responses.isEmpty)
         }
+    }
+
+    @Test func byDefaultAReadDoesNotWaitForAPausedDisk() throws {
+        let cluster = try cluster(offersCommits: false)
+        cluster.loseNothing()
+        cluster.stallDisks(of: [2, 3])
+        #expect(try cluster.put("a", by: 1).responses.isEmpty)
+        #expect(try cluster.ask(1) { .read($0) }.mayRead)
     }
 
     @Test func onlyTheLeaderCommitsAChangeOfMembersAndWhatFollowsIt() throws {

@@ -76,6 +76,33 @@ import Testing
         #expect(try secondsToTheEnd(cluster) > 9)
     }
 
+    /// The first renewal needs an entry, and the client sends no other one until it has the response.
+    @Test(arguments: [1, 2] as [MemberID]) func aRenewedLeaseOutlivesAPauseOfTheDisks(member: MemberID) throws {
+        let cluster = try Cluster.led { $0.replica.requestTimeout = .seconds(60) }
+        try grant(1, seconds: 5, cluster, by: 1)
+        try cluster.pass(ticks: 16)
+        cluster.stallDisks(of: [2, 3])
+        let renewal = try cluster.ask(member) { .leaseRenew(1, $0) }
+        try cluster.pass(ticks: 150)
+        #expect(renewal.responses.isEmpty)
+        try cluster.resumeDisks(of: [2, 3])
+        try cluster.pass(ticks: 45)
+        #expect(try leases(cluster, at: 1) == 1)
+        #expect(try secondsToTheEnd(cluster) < 1.5)
+    }
+
+    @Test(arguments: [10, 100]) func anAbandonedLeaseEndsAtMostThatPauseLater(pauseTicks: Int) throws {
+        let cluster = try Cluster.led()
+        try grant(1, seconds: 5, cluster, by: 1)
+        try cluster.pass(ticks: 45)
+        cluster.stallDisks(of: [2, 3])
+        try cluster.put("waits", by: 1)
+        try cluster.pass(ticks: pauseTicks)
+        try cluster.resumeDisks(of: [2, 3])
+        // It had half a second left, and its grace period.
+        #expect(try secondsToTheEnd(cluster) <= 1.1)
+    }
+
     /// etcd issue 15247: the process is paused for longer than the lease, so no renewal can reach it.
     @Test func aLeaderThatStoodStillEndsNoLease() throws {
         let cluster = Cluster(1)

@@ -15,6 +15,13 @@ import Testing
         #expect(second == first + 6_000_000 && third == second + 6_000_000)
     }
 
+    @Test func aRestoreRaisesTheTermWhateverItsBackupAndItsClock() {
+        let first = RestoredTerm.after(7, at: time)
+        #expect(RestoredTerm.after(3, at: time + minute) == first + 600)
+        #expect(RestoredTerm.after(first, at: 0) == first + 10_000)
+        #expect(RestoredTerm.after(.max, at: .max) < 1 << 54)
+    }
+
     @Test func atAnyTimeARestoreLeavesTrillionsOfRevisionsThatLuaCanWrite() {
         for month in 0..<UInt64(3_000) {
             let revision = RestoredRevision.after(500, at: month * 31 * 1_440 * minute)

@@ -138,6 +138,7 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var heartbeatInterval = ReplicaConfiguration().tickInterval
         package var electionTimeout = ReplicaConfiguration().electionTimeout
         package var preVote = nodeDefaults.preVote
+        package var offersCommits = ReplicaConfiguration().offersCommits
         /// Applied entries between two snapshots.
         package var snapshotCount = Int(ReplicaConfiguration().snapshotCount)
         /// Entries kept in the log behind a snapshot.

@@ -36,6 +36,7 @@ extension NodeOptions {
         let heartbeat = max(.milliseconds(1), settings.raft.heartbeatInterval)
         replica.electionTicks = Int(settings.raft.electionTimeout.wholeNanoseconds / heartbeat.wholeNanoseconds)
         preVote = settings.raft.preVote
+        replica.offersCommits = settings.raft.offersCommits
 
         replica.tickInterval = heartbeat
         replica.backendInterval = settings.storage.backendBatchInterval

@@ -278,6 +278,12 @@ extension Setting {
             Asks for votes before incrementing the term, so a partitioned member does not disrupt the leader.
             """
         ).belonging(to: .cluster, .restart),
+        .boolean(
+            "raft.commit-offers", \.raft.offersCommits,
+            """
+            Saves a round trip for writes through a follower, if three voters are distant and their disks are fast. \
+            Linearizable reads then also wait while a disk pauses. The leader's setting applies.
+            """),
         .integer(
             "raft.snapshot-count", \.raft.snapshotCount, in: 1...100_000_000, unit: "entries",
             flag: Flag("snapshot-count", zeroIsDefault: true),

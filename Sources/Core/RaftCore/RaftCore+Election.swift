@@ -37,10 +37,7 @@ extension RaftCore {
         let request = Message.VoteRequest(
             isPreVote: isPreVote, isTransfer: kind == .transfer,
             lastIndex: log.lastIndex, lastTerm: log.lastTerm, known: commitPoint)
-        // The response of a learner does not count, but it reports a commit index. After the removed voters have left,
-        // a learner may be the only member that knows that their removal is committed.
-        let asksLearners = isPreVote && !unappliedConfigChanges.isEmpty
-        for peer in progress where peer.id != id && (confState.isVoter(peer.id) || asksLearners) {
+        for peer in progress where isAskedForVote(peer.id) {
             if isPreVote {
                 sendNow(.voteRequest(request), to: peer.id, term: electionTerm)
             } else {
@@ -55,6 +52,14 @@ extension RaftCore {
                 isPreVote: false, isGranted: true, known: commitPoint)
             sendWhenDurable(.voteResponse(vote), to: id, term: term)
         }
+    }
+
+    /// Whether `member` gets this member's requests for votes and pre-votes.
+    ///
+    /// The response of a learner does not count, but it reports a commit index. After the removed voters have left,
+    /// a learner may be the only member that knows that their removal is committed.
+    func isAskedForVote(_ member: MemberID) -> Bool {
+        member != id && (confState.isVoter(member) || !unappliedConfigChanges.isEmpty)
     }
 
     /// Asks for a pre-vote without becoming a candidate.
@@ -90,7 +95,6 @@ extension RaftCore {
     mutating func countVote(
         _ response: Message.VoteResponse, from voter: MemberID, term asked: Term
     ) {
-        learnCommitted(response.known)
         // A pre-vote is granted for the next term. A grant for the current term is an old response.
         if response.isPreVote, response.isGranted, asked != term + 1 { return }
         if role == (response.isPreVote ? .preCandidate : .candidate) {

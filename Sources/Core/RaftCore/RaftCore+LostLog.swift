@@ -69,10 +69,10 @@ extension RaftCore {
         lostLog.ends.append(LostLog.LogEnd(voter: voter, index: request.lastIndex, term: request.lastTerm))
     }
 
-    /// Reports the end of this log to the other voters, instead of an election. A follower ignores the responses.
+    /// Reports the end of this log to the other voters, instead of an election. A follower counts no responses.
     mutating func announceLogEnd() {
         becomeFollower(term: term, leader: nil)
-        for voter in confState.members where voter != id && confState.isVoter(voter) { requestPreVote(of: voter) }
+        for member in confState.members where isAskedForVote(member) { requestPreVote(of: member) }
     }
 
     /// Handles a leader that knows more entries of this member than the log has. If a torn write was cut off, that

@@ -175,12 +175,11 @@ package struct RaftCore: Sendable {
     package mutating func step(_ message: Message) throws(StepError) {
         try checkForm(of: message)
         if leader == nil { noteLateVote(message) }
+        // A commit point holds in every term. A learner that has missed an election may be the only member that knows it.
+        if case .voteResponse(let response) = message.body { learnCommitted(response.known) }
         if message.term > term {
             guard acceptHigherTerm(message) else { return }
         } else if message.term < term {
-            // A commit point holds in every term. A learner that has missed an election may be the only member that knows
-            // it, and a pre-vote does not raise the learner's term.
-            if case .voteResponse(let response) = message.body { learnCommitted(response.known) }
             return respondToLowerTerm(message)
         }
         let from = message.from

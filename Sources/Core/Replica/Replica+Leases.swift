@@ -32,7 +32,9 @@ extension Replica {
     /// Proposes revocations, up to the limit of those in progress.
     func revokeExpiredLeases(now: Instant) {
         guard tendsLeases else { return }
-        let expired = machine.expiredLeases(now: leases.time(at: now), max: configuration.maxExpiredLeases)
+        let time = leases.time(at: now)
+        let horizon = leaderState.expiryHorizon.advance(to: time, raft)
+        let expired = machine.expiredLeases(now: time, dueBy: horizon, max: LeaseSchedule.maxExpiredLeases)
         if !expired.isEmpty { expire(expired, areContested: false, now: now) }
     }
 

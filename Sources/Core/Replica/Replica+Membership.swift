@@ -9,6 +9,7 @@ import MoonraftStateMachine
 extension Replica {
     /// Queues a change if this member is the leader. Otherwise forwards it to the leader.
     func changeMembership(_ changes: [MembershipChange], _ requester: RequestOrigin<[Member]>, since: Instant) {
+        if requester.isAbandoned(at: ticker.lastTick) { return reject(requester, .timedOut) }
         let list = ChangeList(changes)
         // A new member could not get a snapshot of damaged data.
         guard let encoded = list.encoded, !integrity.isUnrepairable, serving.level != .nothing else {
@@ -30,7 +31,7 @@ extension Replica {
         membership.beginAttempt()
         guard mayProposeChange else { return }
         while let next = membership.nextChange {
-            if let error = rejection(of: next.list) {
+            if let error = next.requester.isAbandoned(at: ticker.lastTick) ? .timedOut : rejection(of: next.list) {
                 membership.dequeueChange()
                 reject(next.requester, error)
                 continue

@@ -56,22 +56,18 @@ extension Replica {
             featureLevel: machine.featureLevel, wanted: membership.management.wanted, hasLostQuorum: hasLostQuorum)
     }
 
-    /// Whether the log holds nothing but the initial membership.
-    private var holdsNothing: Bool { raft.lastIndex <= RaftLog.bootstrap.snapshotIndex }
-
     // MARK: Handshakes
 
     /// Makes an initial member that has never voted wait for the others.
     func beginBootstrapWait() {
-        guard holdsNothing, raft.term <= RaftLog.bootstrap.snapshotTerm, raft.vote == 0, raft.confState.isVoter(raft.id)
-        else { return }
+        guard raft.awaitsFirstElection(in: machine.lineage), raft.confState.isVoter(raft.id) else { return }
         participation.beginWait(
             for: machine.members, own: raft.id, hasMetCluster: false, configuration, now: ticker.lastTick)
     }
 
     /// Gives a joining member the list of the cluster's members. Call it before the first input.
     package func join(_ members: [Member]) {
-        guard holdsNothing, members.contains(where: { $0.id == raft.id && !$0.isLearner }) else { return }
+        guard raft.holdsNothing, members.contains(where: { $0.id == raft.id && !$0.isLearner }) else { return }
         participation.beginWait(for: members, own: raft.id, hasMetCluster: true, configuration, now: ticker.lastTick)
     }
 
@@ -94,7 +90,7 @@ extension Replica {
     /// Starts the first election of a new cluster when it is due. Repeats its pre-vote at each tick, because the other members
     /// may still be waiting or connecting.
     func holdFirstElection(_ now: Instant) {
-        if raft.term <= RaftLog.bootstrap.snapshotTerm, participation.isFirstElectionDue(now: now) { raft.campaign() }
+        if participation.isFirstElectionDue(now: now), raft.awaitsFirstElection(in: machine.lineage) { raft.campaign() }
     }
 
     /// Changes this member's Hello, and sends it if it differs.
@@ -175,7 +171,7 @@ extension Replica {
         }
         if let awaited = participation.overdueMembers { return view.waiting(for: awaited) }
         // A member without data is no survivor, and one that stops needs no quorum.
-        guard hasLostQuorum, !holdsNothing, stopDeadline == nil else { return nil }
+        guard hasLostQuorum, !raft.holdsNothing, stopDeadline == nil else { return nil }
         return view.lostQuorum(missing: raft.confState.voters.filter { !isConnected($0) })
     }
 

@@ -8,7 +8,7 @@ import MoonraftStateMachine
 extension Replica {
     /// Proposes or forwards the commands of this turn.
     func propose(now: Instant) {
-        let batch = admitted(proposals.takeQueued())
+        let batch = admitted(proposals.takeQueued(), now: now)
         guard pendingRequests < configuration.maxPendingProposals,
             !backend.schedule.isBacklogFull
         else {
@@ -42,11 +42,14 @@ extension Replica {
         return mayUse(Command.kind(of: entry)?.featureLevel ?? .oldest) ? nil : .notCapable
     }
 
-    /// Rejects the commands that may not enter the log, and returns the others.
-    private func admitted(_ batch: [QueuedProposal]) -> [QueuedProposal] {
-        guard batch.contains(where: { rejection(of: $0.proposal.entry) != nil }) else { return batch }
+    /// Rejects the commands that may not enter the log or that nobody waits for, and returns the others.
+    private func admitted(_ batch: [QueuedProposal], now: Instant) -> [QueuedProposal] {
+        func failure(of queued: QueuedProposal) -> NodeError? {
+            queued.isAbandoned(at: now) ? .timedOut : rejection(of: queued.proposal.entry)
+        }
+        guard batch.contains(where: { failure(of: $0) != nil }) else { return batch }
         return batch.filter { queued in
-            guard let error = rejection(of: queued.proposal.entry) else { return true }
+            guard let error = failure(of: queued) else { return true }
             reject([queued], error)
             return false
         }
@@ -60,7 +63,7 @@ extension Replica {
             if let waiter { respond(toProposal: waiter, .failure(.leaderChanged)) }
             return
         }
-        proposeHere(admitted([QueuedProposal(proposal: proposal, since: now)]))
+        proposeHere(admitted([QueuedProposal(proposal: proposal, since: now)], now: now))
     }
 
     /// Appends commands of the core that have no waiter.
@@ -69,7 +72,8 @@ extension Replica {
     @discardableResult
     func proposeOwn(_ entries: [[UInt8]], now: Instant) -> Bool {
         guard raft.role == .leader else { return false }
-        let batch = admitted(entries.map { QueuedProposal(proposal: Proposal(entry: $0, waiter: nil), since: now) })
+        let queued = entries.map { QueuedProposal(proposal: Proposal(entry: $0, waiter: nil), since: now) }
+        let batch = admitted(queued, now: now)
         return proposeHere(batch) && batch.count == entries.count
     }
 

@@ -138,7 +138,7 @@ package final class Replica {
             liveness.connected(peer)
             backend.outgoingSnapshots.reconnected(peer)
             guard peer == raft.leader else { return }
-            effects.messages += proposals.reconnected(from: raft.id, to: peer, term: raft.term)
+            effects.messages += proposals.reconnected(from: raft.id, to: peer, term: raft.term, now: now)
             leaderFound(now: now)
         case .gone(let peer):
             if peer == raft.leader { leadership.heardAt = nil }

@@ -19,8 +19,6 @@ package struct ReplicaConfiguration: Sendable {
     package var compactionBatch = 1000
     /// Pause between two steps (`compaction-sleep-interval`).
     package var compactionPause: Duration = .milliseconds(10)
-    /// The maximum number of revocations of expired leases that are not applied yet.
-    package var maxExpiredLeases = 1000
     package var autoCompaction = AutoCompaction.off
     package var quotaCompaction = QuotaCompaction()
     /// Wait before a failed snapshot transfer to a member is repeated. It doubles with each
@@ -47,6 +45,8 @@ package struct ReplicaConfiguration: Sendable {
     package var maxEntriesPerApplyBatch = 256
     /// A leader batches new entries if a recent commit took less than this (``CommitPacer``); 0: never.
     package var quickCommitTime: Duration = .milliseconds(2)
+    /// Whether a distant leader lets followers commit entries before it does (`raft.commit-offers`).
+    package var offersCommits = false
     /// Bytes of forwarded commands in one message to the leader. A single larger command is still sent.
     package var maxForwardBytes = 1 << 20
     /// Membership changes that wait for the one in progress; further ones are rejected.

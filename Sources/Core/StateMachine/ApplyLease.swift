@@ -119,8 +119,10 @@ extension StateMachine {
     /// Expired leases for which the caller must propose `Command.leaseRevoke(id:origin: .core)` now; empty unless this
     /// member is the leader. The number of revocations in progress is limited, so call this again when some have been
     /// applied. A lease is returned again if its revocation is not applied within the retry interval.
-    package func expiredLeases(now: LeaseTime, max limit: Int) -> [Int64] {
-        importing == nil ? lessor.expired(now: now, max: limit) : []
+    ///
+    /// - Parameter horizon: leases that have become due after this time are left for a later call; nil for `now`.
+    package func expiredLeases(now: LeaseTime, dueBy horizon: LeaseTime? = nil, max limit: Int) -> [Int64] {
+        importing == nil ? lessor.expired(now: now, dueBy: horizon ?? now, max: limit) : []
     }
 
     /// Proposes a checkpoint of the leases' remaining time if one is due.

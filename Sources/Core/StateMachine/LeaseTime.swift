@@ -25,7 +25,7 @@ package struct LeaseTime: Comparable, Hashable, Sendable {
     }
 
     /// Milliseconds from `earlier` to this time; negative when `earlier` is the later one.
-    func milliseconds(since earlier: LeaseTime) -> Int64 {
+    package func milliseconds(since earlier: LeaseTime) -> Int64 {
         let (difference, overflow) = milliseconds.subtractingReportingOverflow(earlier.milliseconds)
         if overflow { return milliseconds > earlier.milliseconds ? .max : .min }
         return difference

@@ -48,11 +48,11 @@ extension Lessor {
     /// Expired leases whose revocation must be proposed now. Leases whose earlier revocation was not applied come
     /// first, then the others by expiry. Returns at most `limit` leases and respects the limit of revocations in
     /// progress; call it again when some have been applied.
-    func expired(now: LeaseTime, max limit: Int) -> [Int64] {
+    func expired(now: LeaseTime, dueBy horizon: LeaseTime, max limit: Int) -> [Int64] {
         guard isPrimary else { return [] }
         var found: [Int64] = []
         var visits = 0
-        while found.count < limit, let lease = nextRetry(now: now) ?? nextExpired(now: now, &visits) {
+        while found.count < limit, let lease = nextRetry(now: now) ?? nextExpired(now: horizon, &visits) {
             queueRetry(lease, at: now.adding(milliseconds: configuration.leaseRevokeRetryMilliseconds))
             found.append(lease.id)
         }

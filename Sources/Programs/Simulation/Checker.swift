@@ -49,6 +49,8 @@ final class Checker {
     var acknowledgedRevision: Int64 = 1
     var acknowledgedIndex: LogIndex = 0
     var leases: [Int64: LeaseRecord] = [:]
+    /// The operations whose clients have given up, with the last term that had a leader then.
+    private var abandoned: [UInt64: Term] = [:]
     var compactRevision: Int64 = -1
 
     // Statistics.
@@ -195,8 +197,20 @@ final class Checker {
                 known[position] = Known(
                     digest: digest, previousTerm: previous, since: now,
                     operation: OperationMark.number(of: entry.data))
+                if let operation = known[position]?.operation, let term = abandoned[operation], entry.term > term {
+                    fail("abandoned write \(operation) is retried in term \(entry.term)")
+                }
             }
             previous = entry.term
+        }
+    }
+
+    func abandon(_ operation: UInt64) { abandoned[operation] = leaders.keys.max() ?? 0 }
+
+    /// Checks that a follower forwards no write whose client has given up.
+    func forwarding(_ entries: [[UInt8]], by member: MemberID) {
+        for operation in entries.compactMap(OperationMark.number) where abandoned[operation] != nil {
+            fail("abandoned write \(operation) is sent by member \(member)")
         }
     }
 

@@ -13,6 +13,8 @@ extension Simulation {
         if case .raft(let raft) = message {
             strict?.sending(raft, log: member.mirror, currentTerm: process.replica.term, role: process.replica.role)
             checkAcknowledgement(raft, by: process)
+        } else if case .request(let request) = message, case .propose(let entries) = request.body {
+            strict?.forwarding(entries, by: member.id)
         }
         trace.write(now, "m\(member.id) -> m\(message.to) \(message.brief)")
         checkCodec(message)

@@ -213,6 +213,7 @@ extension ReplicaConfiguration {
         self.init()
         tickInterval = .nanoseconds(knobs.tick)
         electionTicks = knobs.electionTicks
+        offersCommits = knobs.offersCommits
         backendInterval = .nanoseconds(knobs.backendInterval)
         backendBatchRecords = knobs.backendBatchRecords
         requestTimeout = .nanoseconds(knobs.requestTimeout)

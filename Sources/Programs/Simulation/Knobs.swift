@@ -10,6 +10,7 @@ struct Knobs {
     var electionTicks: Int
     var heartbeatTicks: Int
     var preVote: Bool
+    var offersCommits = true
     var maxEntriesBytesPerMessage: Int
     var maxInflightMessages: Int
     var maxCommittedBytesPerReady: Int
@@ -132,7 +133,7 @@ struct Knobs {
 
     var summary: String {
         "managed=\(isManaged) initial=\(initialMembers) tick=\(tick / millisecond)ms election=\(electionTicks) heartbeat=\(heartbeatTicks) "
-            + "preVote=\(preVote) loss=\(lossPerMille) duplicate=\(duplicatePerMille) reorders=\(reorders) "
+            + "preVote=\(preVote) offers=\(offersCommits) loss=\(lossPerMille) duplicate=\(duplicatePerMille) reorders=\(reorders) "
             + "catchUp=\(catchUpEntries) snapshotCount=\(snapshotCount) segment=\(segmentBytes) "
             + "clients=\(clients) keys=\(keys) membership=\(changesMembership) disks=\(breaksDisks) empties=\(emptiesDisks)"
     }

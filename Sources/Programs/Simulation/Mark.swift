@@ -10,7 +10,7 @@ package enum Mark: Int, CaseIterable, Sendable {
     // Consensus and repair.
     case jointMembership, snapshotInstalled, snapshotUnused, tornWriteCut, logRepaired, logRepairWaits, databaseRepaired
     case haltedMemberLeads, haltedMemberFollowsChange, stalledLeaderResigns, stalled, lostQuorum
-    case followerCommitsFirst
+    case followerCommitsFirst, leaseOutlivesDiskPause, onlyLearnerKnowsRemoval
     case deadLeaderSuspected, liveLeaderSuspected
     // Hand-overs.
     case fasterMemberTakesOver, preferredMemberTakesOver

@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
@@ -25,8 +26,17 @@ final class ResponseInbox: Sendable {
         let loopIndex = 0
         private let hasResponse = Atomic(false)
         private let body: @Sendable (Result<Value, NodeError>, _ isRepeated: Bool) -> Void
+        private let hasGivenUp: @Sendable () -> Bool
 
-        init(_ body: @escaping @Sendable (Result<Value, NodeError>, Bool) -> Void) { self.body = body }
+        init(
+            hasGivenUp: @escaping @Sendable () -> Bool,
+            _ body: @escaping @Sendable (Result<Value, NodeError>, Bool) -> Void
+        ) {
+            self.hasGivenUp = hasGivenUp
+            self.body = body
+        }
+
+        func isAbandoned(at now: Instant) -> Bool { hasGivenUp() }
 
         func replicaResponded(_ response: Result<Value, NodeError>) {
             body(response, hasResponse.exchange(true, ordering: .relaxed))
@@ -34,11 +44,16 @@ final class ResponseInbox: Sendable {
     }
 
     private let responses = Mutex<[Response]>([])
+    private let abandoned = Mutex<Set<UInt64>>([])
+
+    /// Ends the call of an operation, as a deadline does.
+    func abandon(_ operation: UInt64) { abandoned.withLock { _ = $0.insert(operation) } }
 
     func waiter<Value: Sendable>(for operation: UInt64, _ outcome: @escaping @Sendable (Value) -> Outcome)
         -> any ResponseWaiter<Value>
     {
-        Waiter<Value> { [self] result, isRepeated in
+        let hasGivenUp: @Sendable () -> Bool = { [self] in abandoned.withLock { $0.contains(operation) } }
+        return Waiter<Value>(hasGivenUp: hasGivenUp) { [self] result, isRepeated in
             let response = Response(operation: operation, result: result.map(outcome), isRepeated: isRepeated)
             responses.withLock { $0.append(response) }
         }

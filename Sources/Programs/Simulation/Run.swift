@@ -94,7 +94,7 @@ extension Simulation {
                 + "\(checker.committedIndex)")
         for member in voters { takeStateHash(member) }
         writeAgain(limit: limit)
-        FullDiskScenario(self)?.run()
+        SettledCluster(self)?.runScenarios()
     }
 
     /// Checks that every member accepts a write.

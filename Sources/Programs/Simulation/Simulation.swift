@@ -132,6 +132,7 @@ package final class Simulation {
         strict = checker
         var knobs = Knobs(random: &random, operations: operations)
         knobs.isManaged = seed % 7 == 6
+        knobs.offersCommits = seed % 5 != 4
         mistake?.adapt(&knobs, random: &random)
         hardware = Hardware(random: &random, isScripted: mistake != nil)
         hardware.adapt(&knobs)

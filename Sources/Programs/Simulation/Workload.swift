@@ -41,7 +41,9 @@ extension Simulation {
         trace.note(now, 8, number, member.id.rawValue)
         trace.write(now, "c\(client ?? -1) #\(number) \(kind.name) -> m\(member.id) floor \(operation.floor)")
         active[number] = operation
-        schedule(.clientTimeout(number), after: knobs.clientTimeout)
+        // Some deadlines end before a failover does.
+        let isImpatient = client != nil && mistake == nil && number.isMultiple(of: 4)
+        schedule(.clientTimeout(number), after: isImpatient ? knobs.electionTimeout : knobs.clientTimeout)
         func waiter<Value: Sendable>(_ outcome: @escaping @Sendable (Value) -> ResponseInbox.Outcome)
             -> any ResponseWaiter<Value>
         {
@@ -116,6 +118,8 @@ extension Simulation {
     func clientTimeout(_ number: UInt64) {
         guard let operation = active.removeValue(forKey: number) else { return }
         trace.write(now, "#\(number) is given up")
+        inbox.abandon(number)
+        checker.abandon(number)
         finish(operation)
     }
 

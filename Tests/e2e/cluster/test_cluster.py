@@ -391,3 +391,29 @@ def test_a_joiner_with_a_wrong_member_list_ends(cluster, tmp_path):
         assert stranger.reap(30) not in (0, None)
         assert stranger.peer_url in stranger.log_text()
     assert len(Cluster.member_list(cluster.list()[0])) == 3
+
+
+@pytest.mark.parametrize("ending", ["deadline", "cancellation"])
+def test_a_write_whose_call_has_ended_does_not_reach_the_next_leader(cluster, prefix, ending):
+    leader, (member, other) = leader_and_followers(cluster)
+    # No election can succeed until the call has ended.
+    other.freeze()
+    leader.freeze()
+    try:
+        awaited = member.client.future("KV.Put", 20, key=prefix + b"awaited")
+        abandoned = member.client.future("KV.Put", 0.2 if ending == "deadline" else 20, key=prefix + b"abandoned")
+        # The calls share a connection, so the member has seen what came before each read.
+        member.client.get(prefix, serializable=True)
+        assert abandoned.exception() if ending == "deadline" else abandoned.cancel()
+        member.client.get(prefix, serializable=True)
+    finally:
+        # If it woke up, it could still get the write that is on its way.
+        leader.kill()
+        other.wake()
+    try:
+        if not IS_ETCD:
+            awaited.result()
+        eventually(lambda: put_somewhere([member], prefix + b"later", b""), 20)
+        assert member.client.get(prefix + b"abandoned") is None
+    finally:
+        leader.spawn()

@@ -13,7 +13,7 @@ from harness import eventually
 @pytest.mark.long
 def test_a_snapshot_of_the_leader_has_what_a_follower_has_acknowledged(tmp_path, binary):
     keys = map(b"acknowledged-%04d".__mod__, itertools.count())
-    with Cluster(tmp_path, 3, ["--election-timeout", "2000"]) as cluster:
+    with Cluster(tmp_path, 3, ["--election-timeout", "2000", "--raft.commit-offers=true"]) as cluster:
         leader, followers = leader_and_followers(cluster.start())
         cluster.separate(cluster.list(), cluster.list(), delay=[0.15, 0.15])
 

@@ -344,6 +344,24 @@ def test_interrupted_restore_never_starts(client, tmp_path):
 
 
 @pytest.mark.moonraft
+def test_a_restore_never_lowers_the_term(tmp_path, binary):
+    """Patroni rejects a cluster whose term has fallen. The term also rises after the backup, with every start."""
+    old = Server(tmp_path).start()
+    with old.client() as client:
+        path = save_raw(client, tmp_path / "b.db")
+    for _ in range(2):
+        old.stop()
+        old.start()
+    with old.client() as client:
+        seen = client.put(b"k").header.raft_term
+    old.stop()
+    new = restored(tmp_path, path).start()
+    with new.client() as client:
+        assert client.range(b"k").header.raft_term > seen > 2
+    new.stop()
+
+
+@pytest.mark.moonraft
 def test_saved_from_a_stopped_node(tmp_path, binary):
     member = Server(tmp_path).start()
     with member.client() as client:

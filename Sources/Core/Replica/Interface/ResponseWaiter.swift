@@ -1,3 +1,4 @@
+import MoonraftBase
 import MoonraftRaftCore
 import MoonraftStateMachine
 
@@ -14,11 +15,15 @@ package protocol ResponseWaiter<Value>: AnyObject, Sendable {
     /// Called before the response to a proposal that was applied or has timed out. Runs on the thread that runs the
     /// replica's turn.
     func finished(_ proposal: FinishedProposal)
+    /// Whether the client has given up. Its write is then neither sent nor retried, because the client may have written a
+    /// newer value by now. A write that is on its way may still take effect. Any thread.
+    func isAbandoned(at now: Instant) -> Bool
 }
 
 extension ResponseWaiter {
     package var requester: String? { nil }
     package func finished(_ proposal: FinishedProposal) {}
+    package func isAbandoned(at now: Instant) -> Bool { false }
 }
 
 /// A proposal that was applied. Its result may still be an error of the state machine.

@@ -9,6 +9,18 @@
 
 import MoonraftBase
 import MoonraftRaftCore
+import MoonraftStateMachine
+
+extension RaftCore {
+    /// Whether the log holds nothing but the initial membership.
+    var holdsNothing: Bool { lastIndex <= RaftLog.bootstrap.snapshotIndex }
+
+    /// Whether this member has seen no election. A restored one begins in a high term, so its term does not tell.
+    func awaitsFirstElection(in lineage: Lineage) -> Bool {
+        holdsNothing && vote == 0 && leader == nil
+            && (term <= RaftLog.bootstrap.snapshotTerm || lineage.cause == .restore)
+    }
+}
 
 /// The wait of a voter that has no data yet.
 struct BootstrapWait {

@@ -21,7 +21,8 @@ struct LeaderState {
         var endedAt: Instant?
     }
 
-    // These three keep their own state private.
+    // These four keep their own state private.
+    var expiryHorizon = ExpiryHorizon()
     var pace = CommitPacer()
     var quotaLedger = QuotaLedger()
     var repairRequests = RepairRequests()

@@ -11,6 +11,8 @@ struct LeaseSchedule {
         var scripted: [ExpiredLease] = []
     }
 
+    /// The maximum number of expired leases whose revocations are proposed together.
+    static let maxExpiredLeases = 1000
     /// Shortest time between two turns for leases. Leases that expire shortly after each other share a turn.
     private static let minPause: Duration = .milliseconds(50)
 

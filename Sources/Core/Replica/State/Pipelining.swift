@@ -29,9 +29,9 @@ struct Pipelining: Equatable {
     }
 
     /// Sets what Raft sends. Members of 0.6 know neither offers nor notices.
-    func configure(_ policy: inout ReplicationPolicy, at level: FeatureLevel) {
+    func configure(_ policy: inout ReplicationPolicy, at level: FeatureLevel, allowsOffers: Bool) {
         policy.overlapsReadRounds = readDepth > 1
-        policy.offersCommits = offersCommits && level >= .version07
+        policy.offersCommits = allowsOffers && offersCommits && level >= .version07
         policy.sendsNotices = level >= .version07
     }
 }

@@ -15,6 +15,8 @@ import MoonraftStateMachine
 ///   by now never will be.
 ///
 /// Until then the outcome is unknown. If the request times out first, the client gets a timeout error.
+///
+/// A command whose client has given up is never sent again (``ResponseWaiter/isAbandoned(at:)``).
 struct ProposalTracker {
     /// So many commands are repeated on a new connection, well below the size of its queue. Older ones have probably arrived.
     static let maxRepeatedCommands = 2048
@@ -114,12 +116,12 @@ struct ProposalTracker {
     ///
     /// A copy keeps its number, so the leader accepts it at most once. Each has a message of its own, because the leader
     /// ignores a message if it knows any of its numbers.
-    mutating func reconnected(from own: MemberID, to leader: MemberID, term: Term) -> [PeerMessage] {
+    mutating func reconnected(from own: MemberID, to leader: MemberID, term: Term, now: Instant) -> [PeerMessage] {
         for query in takeTagged(where: { request, _ in request.isQuery }) { park(query) }
         return tagged.keys.sorted().suffix(Self.maxRepeatedCommands).compactMap { number in
-            guard let sent = tagged[number], sent.term == term, case .proposal(let queued) = sent.request else {
-                return nil
-            }
+            guard let sent = tagged[number], sent.term == term, case .proposal(let queued) = sent.request,
+                !queued.isAbandoned(at: now)
+            else { return nil }
             let entry = Command.tagged(queued.proposal.entry, tag: EntryTag(run: nextTag.run, number: number).bytes)
             return .request(
                 PeerRequest(

@@ -9,6 +9,14 @@ import MoonraftStateMachine
 enum RequestOrigin<Value: Sendable>: Sendable {
     case local(any ResponseWaiter<Value>)
     case peer(MemberID, run: UInt64, number: UInt64)
+
+    func isAbandoned(at now: Instant) -> Bool {
+        if case .local(let waiter) = self { waiter.isAbandoned(at: now) } else { false }
+    }
+}
+
+extension QueuedProposal {
+    func isAbandoned(at now: Instant) -> Bool { proposal.waiter?.isAbandoned(at: now) ?? false }
 }
 
 /// A request that only a leader may serve, after it has confirmed its leadership.

@@ -12,8 +12,8 @@ package enum RestoredRevision {
     static let fallbackIncrement: Int64 = 1_000_000_000
     private static let microsecondsPerRevision: Int64 = 10
     /// The starts of three years, in microseconds since 1970.
-    private static let year2025: Int64 = 1_735_689_600_000_000
-    private static let year2055: Int64 = 2_682_374_400_000_000
+    fileprivate static let year2025: Int64 = 1_735_689_600_000_000
+    fileprivate static let year2055: Int64 = 2_682_374_400_000_000
     private static let year2200: Int64 = 7_258_118_400_000_000
 
     /// - Parameters:
@@ -39,5 +39,24 @@ package enum RestoredRevision {
         guard revision >= portableLimit else { return nil }
         return "revision \(revision) has more than 14 digits, which clients in Lua, such as APISIX, round; "
             + "see \"Revisions with 16 digits\" in docs/operating/disaster-recovery.md"
+    }
+}
+
+/// The term in which a restored member begins. Clients such as Patroni reject a cluster whose term has fallen.
+///
+/// It grows with the clock, faster than any cluster holds elections, for the same reason as ``RestoredRevision``.
+package enum RestoredTerm {
+    /// Covers the elections since the backup if the clock is wrong.
+    static let minimumIncrement: UInt64 = 10_000
+    private static let microsecondsPerTerm: Int64 = 100_000
+
+    /// - Parameters:
+    ///   - term: of the backup. It comes from a file, so it may be too high for Raft.
+    ///   - time: microseconds since 1970.
+    package static func after(_ term: UInt64, at time: UInt64) -> UInt64 {
+        let clock = Int64(clamping: time)
+        let isPlausible = (RestoredRevision.year2025..<RestoredRevision.year2055).contains(clock)
+        let byClock = isPlausible ? UInt64((clock - RestoredRevision.year2025) / microsecondsPerTerm) : 0
+        return max(byClock, min(term, UInt64(RestoredRevision.limit)) + minimumIncrement)
     }
 }

@@ -33,7 +33,7 @@ package enum ExpiryPlan: Equatable, Sendable {
 }
 
 extension StateMachine {
-    /// Call it for a lease of ``expiredLeases(now:max:)``.
+    /// Call it for a lease of ``expiredLeases(now:dueBy:max:)``.
     ///
     /// - Parameter isContested: whether clients have changed its keys since the last plan.
     /// - Returns: nil unless this leader is about to revoke the lease.

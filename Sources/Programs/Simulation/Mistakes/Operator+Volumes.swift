@@ -98,20 +98,26 @@ extension Simulation {
             install(member)
             member.clusterID = keepsToken && named.count == knobs.initialMembers ? 1 : 2
             member.backend.state = state
-            createLog(of: member, base: WALSnapshot(index: meta.appliedIndex, term: meta.appliedTerm))
+            do {
+                try member.createLog(
+                    walConfiguration, salt: hostRandom.next(),
+                    term: RestoredTerm.after(backup.appliedTerm, at: wallClockMicroseconds))
+            } catch {
+                checker.fail("member \(member.id) cannot be restored: \(error)")
+            }
             return member
         }
     }
+}
 
-    private func createLog(of member: SimulatedMember, base: WALSnapshot) {
-        let metadata = WALMetadata(clusterID: member.clusterID, memberID: member.id, salt: hostRandom.next())
-        do {
-            try WAL.create(
-                disk: member.disk, directory: Self.walDirectory, configuration: walConfiguration, metadata: metadata,
-                base: base
-            ).close()
-        } catch {
-            checker.fail("member \(member.id) cannot be restored: \(error)")
-        }
+extension SimulatedMember {
+    /// Creates the log of a restored member, which begins after the applied entry of its backend.
+    fileprivate func createLog(_ configuration: WALConfiguration, salt: UInt64, term: Term) throws {
+        let base = WALSnapshot(index: backend.state.appliedIndex, term: backend.state.appliedTerm)
+        let log = try WAL.create(
+            disk: disk, directory: Simulation.walDirectory, configuration: configuration,
+            metadata: WALMetadata(clusterID: clusterID, memberID: id, salt: salt), base: base)
+        try log.append(hardState: WALHardState(term: term, commit: base.index)) { () throws(WALError) in }
+        try log.close()
     }
 }

@@ -272,7 +272,7 @@ final class CandidacyCall: CallHandler, RangeSubscriber {
         if place.isNew {
             path.giveUp(candidate.key, by: txn)
         } else if leavesFoundKey {
-            path.carryOut(.txn, .txn, txn, for: client) { _ in }
+            path.carryOut(.txn, .txn, txn, for: client, outlivesCall: true) { _ in }
         }
     }
 }

@@ -15,10 +15,12 @@ import NIOCore
 extension RequestPath {
     /// Runs a transaction, deletion or lease grant for a client: the plugins check it, then it is proposed and applied.
     ///
-    /// - Parameter method: `txn`, `deleteRange` or `leaseGrant`, depending on the type of `message`.
+    /// - Parameters:
+    ///   - method: `txn`, `deleteRange` or `leaseGrant`, depending on the type of `message`.
+    ///   - outlivesCall: whether it cleans up after the client's call, which may have ended.
     func carryOut(
         _ method: Method, _ kind: Command.Kind, _ message: [UInt8], for client: OriginalClient,
-        _ then: @escaping (Result<ApplyResult, RPCStatus>) -> Void
+        outlivesCall: Bool = false, _ then: @escaping (Result<ApplyResult, RPCStatus>) -> Void
     ) {
         let admission = Admission(Request(client.call, self), method, [.size] + [AdmissionCheck].message, for: client)
         message.withUnsafeBytes { bytes in
@@ -31,10 +33,11 @@ extension RequestPath {
                     request.conclude(status)
                     return
                 }
-                request.propose(kind, final, origin: .client, status: Self.asClientsSee) { [self] result in
+                request.propose(kind, final, origin: .client, status: Self.asClientsSee, outlivesCall: outlivesCall) {
+                    [self] result in
                     // The cluster has activated other plugins before this command, which had no effect.
                     if case .failure(RPCStatus(ApplyError.pluginsChanged)) = result {
-                        return carryOut(method, kind, message, for: client, then)
+                        return carryOut(method, kind, message, for: client, outlivesCall: outlivesCall, then)
                     }
                     then(result)
                 }

@@ -26,14 +26,22 @@ final class PendingQuery<Value: Sendable>: ResponseWaiter, @unchecked Sendable {
     let loopIndex: Int
     /// The client, for changes that are logged with their requester.
     let requester: String?
+    private let call: ServerCall?
     private let body: (Result<Value, NodeError>) -> Void
 
-    init(loopIndex: Int, requester: String? = nil, _ body: @escaping (Result<Value, NodeError>) -> Void) {
+    /// - Parameter call: the client's call, whose end abandons the request.
+    init(
+        loopIndex: Int, requester: String? = nil, call: ServerCall? = nil,
+        _ body: @escaping (Result<Value, NodeError>) -> Void
+    ) {
         owner.assertCurrent()
         self.loopIndex = loopIndex
         self.requester = requester
+        self.call = call
         self.body = body
     }
+
+    func isAbandoned(at now: Instant) -> Bool { call?.hasEnded(by: now) ?? false }
 
     func replicaResponded(_ response: Result<Value, NodeError>) {
         owner.assertCurrent()

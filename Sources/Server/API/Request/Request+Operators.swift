@@ -36,7 +36,7 @@ extension Request {
             rejected(status)
             self.reject(status)
         }
-        let query = PendingQuery<Value>(loopIndex: context.loop.index, requester: requester) { response in
+        let query = PendingQuery<Value>(loopIndex: context.loop.index, requester: requester, call: call) { response in
             do { try body(response.get()) } catch { reject(error) }
         }
         if !submit(query) { reject(RPCStatus.tooManyRequests) }

@@ -30,16 +30,18 @@ extension Request {
     /// Proposes an admitted request of a lock, an election or a script, and leaves the call open. After a conflict the completion is not
     /// called, because the admission completes again.
     ///
-    /// - Parameter status: translates the errors of the state machine.
+    /// - Parameters:
+    ///   - status: translates the errors of the state machine.
+    ///   - outlivesCall: whether the write goes ahead although the call has ended.
     func propose(
         _ kind: Command.Kind, _ body: [UInt8], origin: Command.Origin,
-        status: @escaping (ApplyError) -> RPCStatus = RPCStatus.init,
+        status: @escaping (ApplyError) -> RPCStatus = RPCStatus.init, outlivesCall: Bool = false,
         then completion: @escaping WritePipeline.Completion
     ) {
         let command = body.withUnsafeBytes {
             Command.encode(kind: kind, origin: origin, body: $0, caller: caller, activation: activation)
         }
-        WritePipeline(command, of: self, for: .service(status: status, completion)).start()
+        WritePipeline(command, of: self, for: .service(status: status, completion), outlivesCall: outlivesCall).start()
     }
 }
 

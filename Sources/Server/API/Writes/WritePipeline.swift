@@ -48,6 +48,7 @@ final class WritePipeline: ResponseWaiter, @unchecked Sendable {
     private unowned(unsafe) let context: LoopContext
     private let entry: [UInt8]
     private let recipient: Recipient
+    private let outlivesCall: Bool
     private var cost = RequestCost()
     private var reservedBytes: Int64 = 0
     private var indexBytes = 0
@@ -55,10 +56,16 @@ final class WritePipeline: ResponseWaiter, @unchecked Sendable {
     /// The replica sets this before it responds, while the loop does not use it.
     private var times = ProposalTimes()
 
-    /// - Parameter requester: the client, for changes that are logged with their requester.
-    init(_ command: [UInt8], of request: Request, for recipient: Recipient, requester: String? = nil) {
+    /// - Parameters:
+    ///   - requester: the client, for changes that are logged with their requester.
+    ///   - outlivesCall: whether the write cleans up after its call, and must go ahead although that call has ended.
+    init(
+        _ command: [UInt8], of request: Request, for recipient: Recipient, requester: String? = nil,
+        outlivesCall: Bool = false
+    ) {
         self.request = request
         self.recipient = recipient
+        self.outlivesCall = outlivesCall
         self.requester = requester
         let context = request.context
         self.context = context
@@ -171,18 +178,14 @@ final class WritePipeline: ResponseWaiter, @unchecked Sendable {
 
     /// Continues after a wait. The keys that the write covers may have changed meanwhile, and its cost with them.
     private func resume(with nextStage: () -> Void) {
-        if isAbandoned { return fail(request.call.status) }
+        if isAbandoned(at: .now) { return fail(request.call.isWanted() ? .deadlineExceeded : request.call.status) }
         if let rejection = estimate() { return fail(rejection) }
         guard needsResponseMemory else { return nextStage() }
         release()
         reserveResponse()
     }
 
-    /// A client that has cancelled may have written a newer value by now. A lock or a campaign must still remove its key.
-    private var isAbandoned: Bool {
-        if case .service = recipient, Method(request.call) != .proclaim { return false }
-        return !request.call.isWanted()
-    }
+    func isAbandoned(at now: Instant) -> Bool { !outlivesCall && request.call.hasEnded(by: now) }
 
     // MARK: Propose
 

@@ -8,7 +8,7 @@
 // Clients may have seen revisions that the backup does not contain. If the new cluster used these numbers again, a
 // watcher that resumes would miss events, and a cache would mistake old values for new ones (etcd issue 16028). The
 // restore therefore raises the revision far above every number that was issued and marks everything below as compacted.
-// A client that asks for an old revision gets the "compacted" error and reads again.
+// A client that asks for an old revision gets the "compacted" error and reads again. The term is raised too.
 
 import CMoonraftSupport
 import Glibc
@@ -125,11 +125,11 @@ package struct SnapshotRestore {
         }
         var member = NewMember(clusterID: clusterID, memberID: own.id, meta: meta, members: voters)
         member.lineage = meta.lineage.restored(at: report.meta.appliedIndex)
-        if !commands.isEmpty {
-            // All members get the same entries, so they count as committed.
-            member.entries = commands.map { (meta.appliedTerm, $0) }
-            member.hardState = WALHardState(term: meta.appliedTerm, commit: member.lastIndex)
-        }
+        // All members get the same entries, so they count as committed.
+        member.entries = commands.map { (meta.appliedTerm, $0) }
+        member.hardState = WALHardState(
+            term: RestoredTerm.after(report.meta.appliedTerm, at: UInt64(clamping: timeSince1970().wholeMicroseconds)),
+            commit: member.lastIndex)
         try ImportCapacity(report, member)?.check(quota: quotaBytes, in: dataDirectory, wal)
         do {
             try member.write(

@@ -58,6 +58,7 @@ extension ServerCall {
         self.status = status
         if !trailers.isEmpty { self.trailers.append(contentsOf: trailers) }
         noteDuration(status.code)
+        endsAt.store(0, ordering: .relaxed)
         perform(state.finish(hasMessage: false))
         dropInput()
     }
@@ -68,6 +69,7 @@ extension ServerCall {
         guard connection != nil || transport != nil else { return }
         if status == .ok { status = RPCStatus(.cancelled, "stream reset by the server") }
         if isOpen { noteDuration(status.code) }
+        endsAt.store(0, ordering: .relaxed)
         state.reset()
         dropInput()
         dropOutput()
@@ -149,7 +151,7 @@ extension ServerCall {
 }
 
 extension RPCStatus {
-    static let deadlineExceeded = RPCStatus(.deadlineExceeded, "context deadline exceeded")
+    package static let deadlineExceeded = RPCStatus(.deadlineExceeded, "context deadline exceeded")
     // The error messages of grpc-go's stream.go.
     static let tooManyRequestMessages = RPCStatus(
         .internal,

@@ -1,5 +1,6 @@
 import MoonraftBase
 import NIOCore
+import Synchronization
 
 /// One call: one HTTP/2 stream of one connection.
 ///
@@ -30,6 +31,8 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     package internal(set) var metadata = CallMetadata()
     /// From `grpc-timeout`. When it passes, the call ends with DeadlineExceeded.
     package internal(set) var deadline: NIODeadline?
+    /// The deadline in nanoseconds, for other threads; 0 once the call has ended.
+    let endsAt = Atomic<UInt64>(.max)
     /// When the request head arrived, to the precision of one read.
     package internal(set) var arrivedAt = NIODeadline.uptimeNanoseconds(0)
 
@@ -101,6 +104,9 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     /// Whether a message or a status can still be sent.
     package var isOpen: Bool { state.phase.isOpen }
 
+    /// Whether the call has ended, or its deadline has passed. Never true for a call without a client. Any thread.
+    package func hasEnded(by now: Instant) -> Bool { endsAt.load(ordering: .relaxed) <= now.nanoseconds }
+
     /// Bytes sent by the handler that have not gone to the socket.
     package var bufferedBytes: Int { output.count }
 
@@ -127,6 +133,7 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
         if let timeout {
             let deadline = loop.now + timeout
             self.deadline = deadline
+            endsAt.store(deadline.uptimeNanoseconds, ordering: .relaxed)
             if deadline <= loop.now {
                 finish(.deadlineExceeded)
                 return
@@ -166,6 +173,7 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
 
     /// The stream is gone. Runs once per stream.
     func closed() {
+        endsAt.store(0, ordering: .relaxed)
         loop.disarm(self)
         let waiting = memoryWaiter == nil ? nil : stopWaiting()
         let wasAnswered = state.close()
@@ -202,6 +210,7 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
         handler = nil
         userState = nil
         deadline = nil
+        endsAt.store(.max, ordering: .relaxed)
         input.unconsumedBytes = 0
         status = .ok
         if !trailers.isEmpty { trailers = [] }
