@@ -76,7 +76,7 @@ test-release:
 	@scripts/install-deps.sh --test
 	@scripts/test.sh --release
 
-# Slow variations, ThreadSanitizer, the planted bugs, and the end-to-end tests on a debug build: make test-long [STAGES="costs threads"]
+# Slow variations, ThreadSanitizer, the planted bugs, the models, and the end-to-end tests on a debug build: make test-long [STAGES="costs threads"]
 test-long:
 	scripts/install-deps.sh
 	scripts/install-deps.sh --test

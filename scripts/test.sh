@@ -96,7 +96,7 @@ costs() {
 # A long stage builds only what it runs.
 build_for_long_stage() {
     case "$1" in
-        threads | planted-bugs) ;;
+        threads | planted-bugs | model) ;;
         unit | debug-end-to-end) scripts/build-debug.sh --build-tests ;;
         library*) scripts/build-debug.sh --build-tests && scripts/build.sh ;;
         simulation) scripts/build.sh moonraft-sim ;;
@@ -117,6 +117,7 @@ long_stage() {
         library-on-etcd) library_under_faults_of_etcd ;;
         upgrade) scripts/test-upgrade.sh ;;
         planted-bugs) scripts/planted-bugs.py ;;
+        model) scripts/test-model.sh ;;
         slow-end-to-end) slow_end_to_end ;;
         # Only the debug build checks assertions and exclusive access to memory.
         debug-end-to-end) E2E_WORKERS="${E2E_WORKERS:-2}" end_to_end $debug -m "not long and not release_speed" ;;
