@@ -16,6 +16,8 @@ A link is what bytes from one member to another go through:
     stall   [probability, seconds] a chunk and all behind it wait, as after a lost packet
     rate    bytes a second
     reset   probability for each chunk that the connection is reset
+
+The command `distance` adds a standing delay to all links, also to later ones. It is no fault, so healing keeps it.
 """
 
 import asyncio
@@ -88,12 +90,12 @@ class Connection:
                     self.abort()
                     raise ConnectionResetError
                 now = loop.time()
-                if not link.slow and queue.empty() and due <= now and link.open.is_set():
+                if not link.slow and not self.proxy.distance and queue.empty() and due <= now and link.open.is_set():
                     # The last delayed chunk may have left the queue and still be on its way.
                     await queue.join()
                     await loop.sock_sendall(sink, data)
                     continue
-                wait = random.uniform(*link.delay) if link.delay else 0.0
+                wait = self.proxy.distance + (random.uniform(*link.delay) if link.delay else 0.0)
                 if link.stall and random.random() < link.stall[0]:
                     wait += link.stall[1]
                 due = max(due, now + wait)
@@ -139,6 +141,8 @@ class Proxy:
     def __init__(self):
         self.pids, self.links, self.connections, self.tasks = {}, {}, set(), set()
         self.targets, self.moved, self.strangers = {}, 0, 0
+        #: Seconds that every chunk takes in one direction.
+        self.distance = 0.0
         #: How many connections have reached their target, by "dialler>target".
         self.dialled = collections.Counter()
 
@@ -238,6 +242,8 @@ class Proxy:
             self.set_link(fields.pop("source"), fields.pop("target"), fields)
         elif do == "heal":
             self.heal(**fields)
+        elif do == "distance":
+            self.distance = fields["seconds"]
         elif do == "stats":
             pass
         else:

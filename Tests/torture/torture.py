@@ -2,6 +2,7 @@
 
     python torture.py --seconds 120 --seed 7              actions drawn by the seed until the time is over
     python torture.py --actions freeze_leader,kill_all    these, once each
+    python torture.py --delay 20 --commit-offers          members that are 20 ms apart in each direction, under all faults
     E2E_TARGET=etcd python torture.py …                   against etcd 3.5.1
 
 Prints the seed, each action with its time, a summary, and every violation; exits 1 when there is any.
@@ -43,7 +44,7 @@ class Run:
     LAG_SECONDS = 20
 
     def __init__(self, directory, seed, size=3, workers=10, holders=5, ttls=(2, 2, 3, 5),
-                 faulty_disks=False, quiet=False):
+                 faulty_disks=False, quiet=False, delay=0.0, commit_offers=False):
         self.seed, self.quiet, self.ttls = seed, quiet, ttls
         flags = ["--snapshot-count", str(SNAPSHOT_COUNT)]
         catchup = 5000
@@ -51,9 +52,12 @@ class Run:
             # Small segments, so that rotation and truncation are hit too.
             flags += ["--snapshot-catchup-entries", str(CATCHUP), "--storage.wal-segment-size", "2MiB"]
             catchup = CATCHUP
+        if commit_offers:
+            flags += ["--raft.commit-offers=true"]
         self.lag_entries = SNAPSHOT_COUNT + catchup + 100
         self.history = History()
         self.cluster = Cluster(directory, size, flags, faulty_disks)
+        self.cluster.network.command(do="distance", seconds=delay)
         self.targets = self.cluster.list()
         self.leases, self.probes, self.seen_at, self.disturbances = [], [], {}, []
         self.compacted, self.finished, self.ending = 0, 0.0, threading.Event()
@@ -226,9 +230,9 @@ class Run:
         self.cluster.close()
 
 
-def torture(directory, seed, seconds=0, actions=None, size=3, disks=False, quiet=False, **load):
+def torture(directory, seed, seconds=0, actions=None, size=3, disks=False, quiet=False, **options):
     """One whole run; returns (violations, the run). The cluster is gone afterwards, its logs are in the directory."""
-    run = Run(directory, seed, size=size, faulty_disks=disks, quiet=quiet, **load)
+    run = Run(directory, seed, size=size, faulty_disks=disks, quiet=quiet, **options)
     try:
         run.start()
         choices = nemesis.ACTIONS + ([] if harness.IS_ETCD else nemesis.DATA_ACTIONS)
@@ -250,6 +254,8 @@ def main():
     parser.add_argument("--actions", help="a comma-separated list instead of the seed's choice")
     parser.add_argument("--members", type=int, default=3)
     parser.add_argument("--workers", type=int, default=10, help="clients that read and write")
+    parser.add_argument("--delay", type=float, default=0, help="milliseconds that every link takes in each direction")
+    parser.add_argument("--commit-offers", action="store_true", help="turns on raft.commit-offers, which needs --delay")
     parser.add_argument("--no-disk-faults", action="store_true")
     parser.add_argument("--bit-flips", type=int, help="instead of the usual run, flip this many bits in databases")
     parser.add_argument("--directory", help="where data and logs are kept; by default a temporary one")
@@ -264,7 +270,8 @@ def main():
         print(", ".join("%d %s" % (count, outcome) for outcome, count in outcomes.most_common()))
     else:
         violations, _ = torture(directory, seed, options.seconds, options.actions and options.actions.split(","),
-                                options.members, disks, workers=options.workers)
+                                options.members, disks, workers=options.workers, delay=options.delay / 1000,
+                                commit_offers=options.commit_offers)
     for violation in violations[:SHOWN]:
         print("VIOLATION  %s" % violation)
     if len(violations) > SHOWN:

@@ -52,6 +52,29 @@ def test_everything_clients_saw_adds_up(runs, binary, name):
     assert writes > 100, "the clients hardly wrote: %d" % writes
 
 
+#: A leader makes offers only while a commit takes less than 1.5 round trips, so the delay must outweigh a sync.
+DELAY = 0.02
+CRASHES = ["kill_leader", "lose_power", "kill_again_and_again", "lose_power", "kill_majority", "kill_follower"]
+
+
+@pytest.mark.moonraft
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("actions, size, commit_offers", [
+    pytest.param(CRASHES[:2], 3, True, id="short"),
+    pytest.param(CRASHES * 3, 3, True, id="offers", marks=pytest.mark.long),
+    pytest.param(CRASHES * 3, 3, False, id="no_offers", marks=pytest.mark.long),
+    pytest.param(CRASHES, 5, True, id="five_with_offers", marks=pytest.mark.long)])
+def test_distant_members_survive_kills_and_power_cuts(tmp_path, binary, actions, size, commit_offers):
+    if faultfs.library() is None:
+        pytest.skip("no C compiler to build the disk shim with")
+    violations, run = torture(tmp_path, SEED, actions=actions, size=size, disks=True, workers=6, holders=3, ttls=(2, 2, 3),
+                              delay=DELAY, commit_offers=commit_offers)
+    assert not violations, "\n".join(violations[:judge.SHOWN])
+    times = [o.end - o.start for o in run.history.operations if o.outcome == OK and o.method in judge.WRITES]
+    assert len(times) > 30, "the clients hardly wrote: %d" % len(times)
+    assert min(times) >= 2 * DELAY, "a write took less than a round trip, so the delay has not lasted"
+
+
 @pytest.mark.moonraft
 def test_what_was_acknowledged_outlives_a_power_failure(tmp_path, binary):
     """etcd 14370: a kill leaves the page cache; here unsynced operations are taken back too. With syncs that lie, writes are lost."""
