@@ -1,20 +1,22 @@
-"""Data bugs that etcd had, on three real members: each number below is an issue of etcd (docs/internals/etcd-data-bugs.md lists them all).
+"""Data bugs that etcd had, on three real members: the numbers are etcd's issues and pull requests (docs/internals/etcd-data-bugs.md).
 
 Method: one cluster for the whole file, behind the faulty network of Tests/torture and, where there is a C compiler, on its
-faulty disks. Members are cut off, stopped, and told that their disk failed.
+faulty disks. Members are cut off, stopped, and told that their disk failed. Tests that change the membership have their own.
 """
 
 import errno
+import shutil
 import threading
 import time
-from contextlib import contextmanager
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
 
 import grpc
 import pytest
 
 import faultfs
 from cluster import Cluster
-from clusters import ELECTION_SECONDS, FLAGS, accepts, found_somewhere, hand_over, leader_and_followers, put_somewhere
+from clusters import ELECTION_SECONDS, FLAGS, accepts, found_somewhere, hand_over, leader_and_followers, put_somewhere, settled
 from harness import DELETE, PUT, Client, brief, eventually, failure, prefix_end, put_op, range_op
 from member_state import equal_hashes, metric
 from wire import M
@@ -324,3 +326,87 @@ def test_etcd14685_a_member_killed_while_it_defragments_has_everything(cluster, 
             cluster.wait_leader()
             eventually(lambda: accepts(victim), 15)
     equal_hashes(cluster)
+
+
+# ------------------------------------------------------------------------------------------------- members
+
+
+def forced_member_keeps_working(cluster, member, written):
+    """Forces a new cluster on a stopped member. It must keep these keys, start again without the flag, and admit a member."""
+    for other in cluster.list():
+        if other is not member:
+            other.kill()
+            other.client.close()
+            del cluster.members[other.name]
+    for flags in (["--force-new-cluster"], [], []):
+        member.kill()
+        member.flags = flags
+        member.spawn()
+        cluster.wait_leader()
+        assert {key: member.client.get(key).mod_revision for key in written} == written
+        key = b"after/%d" % len(written)
+        revision = member.client.put(key).header.revision
+        assert revision > max(written.values())
+        written[key] = revision
+        assert [m.name for m in Cluster.member_list(member)] == [member.name]
+    joiner = cluster.add(member, learner=False)
+    eventually(lambda: accepts(joiner), 20)
+    equal_hashes(cluster)
+
+
+@DISKS
+def test_etcd22686_a_member_that_applied_ahead_of_its_log_can_be_forced(tmp_path, binary):
+    """A follower serves entries that its disk has not synced, and loses power. Its database must not have them."""
+    with Cluster(tmp_path, 3, FLAGS, faulty_disks=True) as own:
+        leader, (survivor, other) = leader_and_followers(own.start())
+        # Without the third member, the leader needs the survivor's sync for this write.
+        own.separate([other], [leader, survivor], hold=True)
+        written = {b"synced": leader.client.put(b"synced").header.revision}
+        own.heal()
+        eventually(lambda: accepts(other))
+        survivor.disk.slow(60, place="/member/wal/")
+        leader.client.put(b"early")
+        assert survivor.client.get(b"early") is not None
+        # Several commits of the database become due.
+        time.sleep(0.5)
+        assert survivor.lose_power(chance=None) > 0
+        forced_member_keeps_working(own, survivor, written)
+        assert survivor.client.get(b"early") is None
+
+
+def test_etcd22686_a_member_whose_database_is_ahead_of_its_log_can_be_forced(tmp_path, binary):
+    """No crash leaves this state here, so the test puts an older copy of the log beside the database."""
+    with Cluster(tmp_path, 3, FLAGS) as own:
+        _, (survivor, _) = leader_and_followers(own.start())
+        log, copy = survivor.data / "member/wal", tmp_path / "older-log"
+        survivor.terminate()
+        shutil.copytree(log, copy)
+        survivor.spawn()
+        eventually(lambda: accepts(survivor))
+        written = {key: survivor.client.put(key).header.revision for key in (b"a", b"b", b"c")}
+        survivor.terminate()
+        shutil.rmtree(log)
+        copy.rename(log)
+        forced_member_keeps_working(own, survivor, written)
+
+
+@pytest.mark.parametrize("size", [2, 3])
+def test_a_leader_that_has_removed_itself_serves_no_stale_read(tmp_path, binary, size):
+    """It hears late of the others, which write without it. Of two voters one is left, and a sole voter confirms no reads."""
+    with Cluster(tmp_path, size, FLAGS) as own:
+        leader, others = leader_and_followers(own.start())
+        identity, first, reads = leader.id, leader.client.put(b"k").header, []
+        own.separate(others, [leader], both_ways=False, delay=[0.3, 0.3])
+        with ThreadPoolExecutor() as pool:
+            removal = pool.submit(settled, leader.client.call, "Cluster.MemberRemove", ID=identity)
+            deadline = time.monotonic() + 30
+            while leader.alive():
+                assert time.monotonic() < deadline, "the leader has not left: %s" % removal.exception(0)
+                with suppress(grpc.RpcError):
+                    written = others[0].client.put(b"k", timeout=1).header
+                    reads.append((written, leader.client.future("KV.Range", key=b"k", timeout=1)))
+                time.sleep(0.01)
+            removal.result()
+        assert any(written.raft_term > first.raft_term for written, _ in reads), "it had ended before a successor wrote"
+        for written, read in reads:
+            assert read.exception() or read.result().kvs[0].mod_revision >= written.revision
