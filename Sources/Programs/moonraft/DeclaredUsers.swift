@@ -124,7 +124,7 @@ final class DeclaredUsers {
                 let when = user.name == AuthState.root ? " while authentication is off" : ""
                 logger.warning(
                     "a declared user was created without a password; delete it\(when)", metadata: ["user": "\(name)"])
-            } else if verified[name] != user.passwordHash, !Bcrypt.isCorrect(Array(password.utf8), user.passwordHash) {
+            } else if verified[name] != user.passwordHash, !password.matches(user.passwordHash) {
                 continue
             }
             verified[name] = user.passwordHash
@@ -135,7 +135,12 @@ final class DeclaredUsers {
 
     /// Nil if a password cannot be hashed, or a permission is malformed. The file's reader has ruled both out.
     private func entry(for change: AccountChange) -> [UInt8]? {
-        func hash(_ password: String) -> String? { Bcrypt.hash(Array(password.utf8), cost: cost) }
+        func hash(_ password: Accounts.Password) -> String? {
+            switch password {
+            case .plain(let text): Bcrypt.hash(Array(text.utf8), cost: cost)
+            case .hash(let hash): hash
+            }
+        }
         let request: [UInt8]? =
             switch change {
             case .enable: Command.authEnable()
@@ -157,5 +162,14 @@ final class DeclaredUsers {
             }
         guard let request, let kind = Command.kind(of: request) else { return nil }
         return Command.encode(kind: kind, origin: .core, body: Command.body(of: request))
+    }
+}
+
+extension Accounts.Password {
+    fileprivate func matches(_ stored: String) -> Bool {
+        switch self {
+        case .plain(let text): Bcrypt.isCorrect(Array(text.utf8), stored)
+        case .hash(let hash): hash == stored
+        }
     }
 }

@@ -5,8 +5,8 @@ package enum AccountChange: Equatable {
     case enable, disable
     case addRole(String), deleteRole(String)
     case grant(Authpb_Permission, to: String), revoke(Authpb_Permission, from: String)
-    case addUser(String, password: String?), deleteUser(String)
-    case setPassword(String, of: String)
+    case addUser(String, password: Accounts.Password?), deleteUser(String)
+    case setPassword(Accounts.Password, of: String)
     case giveRole(String, to: String), takeRole(String, from: String)
 
     /// The changes from `present` to `wanted`. Permissions are granted before any are revoked, so a client that may do

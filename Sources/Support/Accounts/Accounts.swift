@@ -4,12 +4,18 @@ import MoonraftWire
 
 /// Users and roles, as a file declares them or as a cluster has them.
 package struct Accounts: Equatable, Sendable {
+    package enum Password: Equatable, Sendable {
+        case plain(String)
+        /// A bcrypt hash, with which nobody can log in.
+        case hash(String)
+    }
+
     package struct User: Equatable, Sendable {
         /// Nil if the file gives none. A cluster never tells it.
-        package var password: String?
+        package var password: Password?
         package var roles: Set<String>
 
-        package init(password: String? = nil, roles: Set<String> = []) {
+        package init(password: Password? = nil, roles: Set<String> = []) {
             self.password = password
             self.roles = roles
         }
@@ -17,6 +23,7 @@ package struct Accounts: Equatable, Sendable {
 
     /// bcrypt ignores further bytes.
     static let maxPasswordBytes = 72
+    static let hashBytes = 60
 
     /// Nil leaves authentication as it is.
     package var isEnabled: Bool?
@@ -54,7 +61,7 @@ extension Accounts {
             roles[try role.newName(among: roles.keys)] = permissions
         }
         for user in try root.tables("user") {
-            try user.allow(["name", "password-file", "password-variable", "roles"])
+            try user.allow(["name", "password-file", "password-hash", "password-variable", "roles"])
             let granted = try user.strings("roles") ?? []
             if let unknown = granted.first(where: { $0.text != "root" && roles[$0.text] == nil }) {
                 throw ConfigurationError(
@@ -89,8 +96,18 @@ extension TOMLReader {
         return name
     }
 
-    fileprivate func password(directory: String, _ environment: [String: String]) throws(ConfigurationError) -> String?
+    fileprivate func password(directory: String, _ environment: [String: String]) throws(ConfigurationError)
+        -> Accounts.Password?
     {
+        if let hash = try string("password-hash") {
+            guard table["password-file"] == nil, table["password-variable"] == nil else {
+                throw error("password-hash", "give either this or the password")
+            }
+            guard hash.utf8.count == Accounts.hashBytes, ["$2a$", "$2b$", "$2y$"].contains(where: hash.hasPrefix) else {
+                throw error("password-hash", "expected a bcrypt hash")
+            }
+            return .hash(hash)
+        }
         let (key, text): (String, String)
         switch (try string("password-file"), try string("password-variable")) {
         case (nil, nil): return nil
@@ -110,7 +127,7 @@ extension TOMLReader {
         guard password.utf8.count <= Accounts.maxPasswordBytes, !password.utf8.contains(0) else {
             throw error(key, "a password has at most \(Accounts.maxPasswordBytes) bytes, and none of them is zero")
         }
-        return password
+        return .plain(password)
     }
 }
 

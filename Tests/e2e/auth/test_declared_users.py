@@ -75,6 +75,16 @@ def test_no_stranger_is_served_while_the_cluster_forms(pods):
         assert failure(client.put, b"/other", metadata=web) == DENIED
 
 
+def test_the_members_need_only_a_hash_of_a_password(pods, tmp_path):
+    replace(tmp_path / "users.toml", (USERS % "web").replace('password-file = "root.password"', 'password-hash = "%s"' % accounts.HASH))
+    start(pods)
+    root = eventually(lambda: login(pods[1], "root", "hashed"), 30)
+    assert not login(pods[1], "root", accounts.HASH)
+    with pods[1].client() as client:
+        client.call("Auth.UserChangePassword", name="root", password="by hand", metadata=root)
+    eventually(lambda: login(pods[1], "root", "hashed"), 30)
+
+
 def test_the_cluster_follows_the_file_and_undoes_other_changes(pods, tmp_path):
     start(pods)
     replace(tmp_path / "root.password", "new")

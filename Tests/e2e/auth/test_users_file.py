@@ -66,6 +66,20 @@ def test_new_passwords_are_set_also_that_of_the_caller(apply, tmp_path):
         assert accounts.token(client, "app", "new") and accounts.token(client, "root", "another")
 
 
+def test_a_hash_stands_for_the_password(apply):
+    def app(lines):
+        return ROOT_USER + (APP % "read").replace('password-variable = "APP_PASSWORD"', lines)
+
+    hashed = 'password-hash = "%s"' % accounts.HASH
+    assert "expected a bcrypt hash" in apply(app('password-hash = "hashed"'), check=False)[-1]
+    assert "either" in apply(app(hashed + '\npassword-file = "root.password"'), check=False)[-1]
+    with Client(apply.address) as client:
+        for _ in ("added", "changed"):
+            apply(app(hashed))
+            assert accounts.token(client, "app", "hashed")
+            apply(ROOT_USER + APP % "read")
+
+
 def test_a_user_without_a_password_cannot_get_one_unnoticed(apply):
     apply(ROOT_USER + (APP % "read").replace('password-variable = "APP_PASSWORD"', ""))
     assert "was created without a password" in apply(ROOT_USER + APP % "read", check=False)[-1]

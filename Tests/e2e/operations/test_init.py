@@ -37,6 +37,11 @@ def test_the_files_pass_the_check_and_are_private(made):
     assert not [path for path in [made, *made.rglob("*")] if path.stat().st_mode & 0o077]
 
 
+def test_no_file_of_a_member_has_the_password_of_root(made):
+    password = (made / "private/root.password").read_bytes().strip()
+    assert [name for name, content in contents(made).items() if password in content] == ["private/root.password"]
+
+
 def test_age_derives_the_recipient_from_the_key(made):
     recipient = run(["age-keygen", "-y", made / "private/backup.key"]).stdout.strip()
     assert 'recipients = ["%s"]' % recipient in (made / "moonraft.toml").read_text()

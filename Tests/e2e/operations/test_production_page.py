@@ -64,7 +64,7 @@ def test_only_the_certificate_of_a_user_opens_the_client_port(machines, pair, is
 
 def test_the_administrator_signs_in_to_the_console(machines):
     assert "<html" in machines.shell(AS_BROWSER + "https://10.0.0.1:2379/console/").stdout
-    login = json.dumps({"name": "root", "password": (machines.home / "production/shared/root.password").read_text().strip()})
+    login = json.dumps({"name": "root", "password": (machines.home / "production/private/root.password").read_text().strip()})
     token = json.loads(machines.shell(AS_BROWSER + f"https://10.0.0.1:2379/v3/auth/authenticate -d '{login}'").stdout)["token"]
     users = machines.shell(AS_BROWSER + f"https://10.0.0.1:2379/v3/auth/user/list -H 'Authorization: {token}' -d '{{}}'")
     assert json.loads(users.stdout)["users"] == ["app", "root"]

@@ -9,6 +9,8 @@ from harness import Client, eventually
 from wire import M
 
 #: The cheapest hashes: the tests log in hundreds of times.
+#: The bcrypt hash of the password "hashed".
+HASH = "$2b$04$abcdefghijklmnopqrstuu369LYjJlegQeGD0CWsjs58fASePKjWq"
 FLAGS = ["--bcrypt-cost", "4"]
 
 NO_USER = ("INVALID_ARGUMENT", "etcdserver: user name is empty")

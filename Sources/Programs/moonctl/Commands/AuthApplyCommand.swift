@@ -2,6 +2,7 @@ import ArgumentParser
 import FoundationEssentials
 import Moonraft
 import MoonraftAccounts
+import MoonraftText
 import MoonraftWire
 import SwiftProtobuf
 
@@ -54,7 +55,7 @@ struct AuthApplyCommand: ClientCommand {
 
     /// If the file has a new password for root, a client certificate may still identify the caller.
     private func logIn(_ wanted: Accounts) async throws(CommandError) -> Session {
-        let root = wanted.users["root"]?.password.map { Credentials.password(user: "root", password: $0) }
+        let root = wanted.users["root"]?.password?.plain.map { Credentials.password(user: "root", password: $0) }
         let session = try Session(self, printing: nil, user: root)
         do {
             try await session.authenticate()
@@ -82,8 +83,8 @@ struct AuthApplyCommand: ClientCommand {
         if changes.isEmpty { session.line("nothing to change") }
         guard !dryRun, wanted.isEnabled ?? present.isEnabled == true else { return }
         // As in etcd, the call succeeds without effect for a user that was created without a password.
-        for case .setPassword(let password, let name) in changes where try await !isValid(password, for: name, session)
-        {
+        for case .setPassword(.plain(let password), let name) in changes
+        where try await !isValid(password, for: name, session) {
             throw .badArguments("user \(name) was created without a password; delete it, and apply the file again")
         }
     }
@@ -114,8 +115,8 @@ struct AuthApplyCommand: ClientCommand {
             let found: Etcdserverpb_AuthUserGetResponse = try await session.call(
                 .userGet, Etcdserverpb_AuthUserGetRequest.with { $0.name = name })
             present.users[name]?.roles = Set(found.roles)
-            guard present.isEnabled == true, let password = user.password else { continue }
-            if try await isValid(password, for: name, session) { present.users[name]?.password = password }
+            guard present.isEnabled == true, let password = user.password?.plain else { continue }
+            if try await isValid(password, for: name, session) { present.users[name]?.password = user.password }
         }
         return present
     }
@@ -170,7 +171,8 @@ struct AuthApplyCommand: ClientCommand {
                 .userAdd,
                 Etcdserverpb_AuthUserAddRequest.with {
                     $0.name = name
-                    $0.password = password ?? ""
+                    $0.password = password?.plain ?? ""
+                    $0.hashedPassword = password?.encodedHash ?? ""
                     $0.options.noPassword = password == nil
                 }
             )
@@ -180,7 +182,8 @@ struct AuthApplyCommand: ClientCommand {
                 .userChangePassword,
                 Etcdserverpb_AuthUserChangePasswordRequest.with {
                     $0.name = name
-                    $0.password = password
+                    $0.password = password.plain ?? ""
+                    $0.hashedPassword = password.encodedHash ?? ""
                 }
             )
         case .giveRole(let role, let user):
@@ -200,5 +203,14 @@ struct AuthApplyCommand: ClientCommand {
                 }
             )
         }
+    }
+}
+
+extension Accounts.Password {
+    fileprivate var plain: String? { if case .plain(let text) = self { text } else { nil } }
+
+    /// As etcd's requests carry it.
+    fileprivate var encodedHash: String? {
+        if case .hash(let hash) = self { Base64.encode(Array(hash.utf8)) } else { nil }
     }
 }

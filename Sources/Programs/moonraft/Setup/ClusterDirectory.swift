@@ -8,10 +8,10 @@ import MoonraftTOML
 ///
 /// ```
 /// moonraft.toml   for every member; the only record of the members and their addresses
-/// shared/         for every member: users.toml, root.password, client-ca.crt, peer-ca.crt
+/// shared/         for every member: users.toml, client-ca.crt, peer-ca.crt
 /// NAME/           for one member: server.crt, server.key, peer.crt, peer.key, further-hosts
 /// users/NAME/     for one user: client.crt, client.key, ca.crt, context.toml, browser.p12, browser.password
-/// private/        for no member: client-ca.key, peer-ca.key, backup.key
+/// private/        for no member: client-ca.key, peer-ca.key, backup.key, root.password
 /// ```
 struct ClusterDirectory {
     struct File {

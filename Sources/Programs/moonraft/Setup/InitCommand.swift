@@ -1,5 +1,6 @@
 import ArgumentParser
 import FoundationEssentials
+import MoonraftAPI
 import MoonraftCryptography
 import MoonraftDisk
 import MoonraftSettings
@@ -18,7 +19,9 @@ struct InitCommand: ParsableCommand {
             """)
 
     private static let tokenBytes = 8
-    private static let usersFile = """
+
+    private static func usersFile(rootHash: String) -> String {
+        """
         # The members keep these users as they are here, so give all of them the same file. Other users, such as those of
         # "moonctl user add", stay.
         enabled = true
@@ -26,10 +29,11 @@ struct InitCommand: ParsableCommand {
         [[user]]
         name = "root"
         roles = ["root"]
-        # For the console. moonctl uses root's certificate.
-        password-file = "root.password"
+        # The hash of private/root.password, which is for the console. moonctl uses root's certificate.
+        password-hash = "\(rootHash)"
 
         """
+    }
 
     @Argument(
         help: ArgumentHelp(
@@ -65,11 +69,15 @@ struct InitCommand: ParsableCommand {
         let warnings = try loaded.flatMap { try ConfigurationReview(of: $0).run() }
         for warning in Set(warnings).sorted() { warn("warning: \(warning)") }
 
+        let password = Secret.password()
+        guard let hash = Bcrypt.hash(Array(password.utf8), cost: loaded[0].configuration.auth.bcryptCost) else {
+            throw ConfigurationError(message: "this system's libcrypt cannot make bcrypt hashes")
+        }
         let issuer = try Issuer(creatingFor: directory, validFor: validity.validFor.value)
         var files = issuer.authorityFiles
         files.append(.init("private/backup.key", backupKey.fileText.utf8))
-        files.append(.init("shared/users.toml", Self.usersFile.utf8))
-        files.append(.init("shared/root.password", "\(Secret.password())\n".utf8))
+        files.append(.init("shared/users.toml", Self.usersFile(rootHash: hash).utf8))
+        files.append(.init("private/root.password", "\(password)\n".utf8))
         for member in loaded { files += try issuer.files(ofMember: member.configuration, furtherHosts: hosts.names) }
         files += try issuer.files(ofUser: "root", members: loaded.map(\.configuration))
         // It comes last, so no member starts from a directory that an interruption has left incomplete.
