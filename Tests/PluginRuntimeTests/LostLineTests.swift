@@ -85,4 +85,27 @@ import Testing
     private func object(_ line: String) throws -> [String: Any] {
         try #require(try JSONSerialization.jsonObject(with: Data(line.utf8)) as? [String: Any])
     }
+
+    @Test(arguments: [
+        ("", "loaded"), (#"match.stages = ["decided"]"#, "loaded"), (#"mode = "off""#, "loaded"),
+        (#"match = { users = [], roles = ["r"] }"#, "loaded"), (#"match.stages = ["completed"]"#, #"lacks "decided""#),
+        ("match.rpcs = []", "selects no request"), ("match.users = []", "selects no request"),
+        (#"mode = "warn""#, #"mode is "warn""#), (#"config.level = "none""#, #"the level "none""#),
+    ])
+    func aClosedAuditMustRequireSomething(binding: String, result: String) throws {
+        try fixture.package(
+            "p",
+            manifest: """
+                hooks = ["init", "audit"]
+                capabilities = ["file.append"]
+                config.level = { type = "string", default = "keys" }
+                """,
+            lua: """
+                local function init(conf) sink.open{ path = 'a' }:records{ level = conf.level } end
+                return { init = init, audit = hook.records }
+                """)
+        let text = "[[plugin]]\nname = \"p\"\n\(binding)\n"
+        #expect(fixture.loadError(text + #"failure.audit = "closed""#).hasSuffix(result))
+        #expect(fixture.loadError(text) == "loaded")
+    }
 }

@@ -51,6 +51,8 @@ package struct AuditLevels: Sendable {
         self.rules = rules
     }
 
+    var recordsNothing: Bool { standard == .none && rules.allSatisfy { $0.level == .none } }
+
     package func choose(_ record: AuditRecord) -> Choice {
         // Rules with prefixes that come before the first one without.
         var narrow: [Rule] = []

@@ -109,6 +109,7 @@ package final class PluginSet: Sendable {
         for plugin in plugins {
             plugin.findDerivedPrefixes(among: plugins)
             try PluginCheck.run(plugin)
+            try plugin.checkRequiredRecords()
         }
         try Self.checkDerivedPrefixes(plugins.filter { $0.shadowOf == nil })
         try environment.checkAuditRule(plugins)
