@@ -8,6 +8,7 @@ import json
 import shutil
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import grpc
 import pytest
@@ -236,3 +237,15 @@ def test_slow_init_hooks_do_not_delay_renewals(start, change):
         done.set()
         renewer.join()
     assert max(waits) < 0.45
+
+
+def test_searches_that_hang_do_not_block_a_change_of_settings(start):
+    member = start(AUDIT % ("open", WRITES_ONLY))
+    member.client.put(b"/a", b"v")
+    eventually(lambda: records(member))
+    (member.directory / "applied.toml").write_text('[storage]\nquota = "1GiB"\n')
+    moonctl = [moonctl_binary(), *member.ctl_flags]
+    with fault(member, "stall-open"), ThreadPoolExecutor(9) as pool:
+        searches = list(pool.map(lambda _: ask(member, "/v3/inspection/audit", {})[1], range(9)))
+        assert sum("too many" in search for search in searches) == 1
+        run([*moonctl, "config", "apply", member.directory / "applied.toml"])

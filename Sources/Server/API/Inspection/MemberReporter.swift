@@ -16,8 +16,10 @@ import Synchronization
 
 /// Responds to queries about this member, whether they come from a client or from another member. Any thread.
 final class MemberReporter: Sendable {
-    /// Each search and each query about sinks or holdings has a thread. Those on a disk that hangs keep their places.
-    static let maxSearches = 8
+    /// Slow queries have a thread each. Those on a disk that hangs keep it, so each subject has its own limit.
+    private enum Subject { case audit, sinks, holdings, settings }
+
+    private static let maxThreadsPerSubject = 8
     /// A search reports what it has found by then. It is given up after `timeout`, which is below that of peer queries.
     private static let searchTimeout: Duration = .milliseconds(2500)
     private static let timeout = TimeAmount.milliseconds(3500)
@@ -28,7 +30,7 @@ final class MemberReporter: Sendable {
     private let monitor: Monitor
     private let settings: (any SettingsAdministration)?
     private let holdings: HoldingsReporter
-    private let searches = Atomic(0)
+    private let threads = Mutex([Subject: Int]())
 
     init(
         member: String, _ policy: PolicyEngine?, _ monitor: Monitor, _ holdings: HoldingsReporter,
@@ -53,10 +55,11 @@ final class MemberReporter: Sendable {
             case .plugins: loop.makeSucceededFuture(.with { $0.plugins = policy?.listJSON ?? "[]" })
             case .diagnose(let request): monitor.report(request, on: loop)
             case .holdings(let request):
-                runOnThread(for: loop, ifLate: "it cannot make its list in time") { [holdings] in holdings.list(request)
+                runOnThread(.holdings, for: loop, ifLate: "it cannot make its list in time") { [holdings] in
+                    holdings.list(request)
                 }
             case .endHolding(let request):
-                runOnThread(for: loop, ifLate: "its event loops do not respond") { [holdings] in
+                runOnThread(.holdings, for: loop, ifLate: "its event loops do not respond") { [holdings] in
                     holdings.end(request.id)
                 }
             case .shutdown(let id): loop.makeSucceededFuture(noteShutdown(of: MemberID(id)))
@@ -83,7 +86,7 @@ final class MemberReporter: Sendable {
         -> EventLoopFuture<Moonraftpb_MemberReport>
     {
         guard let directory = policy?.sinkDirectory else { return loop.makeSucceededFuture(.init()) }
-        return runOnThread(for: loop, ifLate: "its audit files cannot be read in time") {
+        return runOnThread(.audit, for: loop, ifLate: "its audit files cannot be read in time") {
             Self.search(request, in: directory)
         }
     }
@@ -92,7 +95,7 @@ final class MemberReporter: Sendable {
         on loop: any EventLoop, _ work: @escaping @Sendable (any SettingsAdministration) -> Moonraftpb_MemberSettings
     ) -> EventLoopFuture<Moonraftpb_MemberReport> {
         guard let settings else { return loop.makeSucceededFuture(.with { $0.problem = "it has no settings" }) }
-        return runOnThread(for: loop, ifLate: "its files or the archive of backups cannot be read in time") {
+        return runOnThread(.settings, for: loop, ifLate: "its files or the archive of backups cannot be read in time") {
             .with { $0.settings = work(settings) }
         }
     }
@@ -106,15 +109,20 @@ final class MemberReporter: Sendable {
             return loop.makeSucceededFuture(.init())
         }
         let reporter = SinkReporter(sinks: sinks, member: member, request: request)
-        return runOnThread(for: loop, ifLate: problem) { work(reporter) }
+        return runOnThread(.sinks, for: loop, ifLate: problem) { work(reporter) }
     }
 
     private func runOnThread(
-        for loop: any EventLoop, ifLate problem: String, _ work: @escaping @Sendable () -> Moonraftpb_MemberReport
+        _ subject: Subject, for loop: any EventLoop, ifLate problem: String,
+        _ work: @escaping @Sendable () -> Moonraftpb_MemberReport
     ) -> EventLoopFuture<Moonraftpb_MemberReport> {
-        guard searches.add(1, ordering: .relaxed).newValue <= Self.maxSearches else {
-            searches.subtract(1, ordering: .relaxed)
-            return loop.makeSucceededFuture(.with { $0.problem = "too many searches are running" })
+        let hasThread = threads.withLock { threads in
+            guard threads[subject, default: 0] < Self.maxThreadsPerSubject else { return false }
+            threads[subject, default: 0] += 1
+            return true
+        }
+        guard hasThread else {
+            return loop.makeSucceededFuture(.with { $0.problem = "too many \(subject) queries are running" })
         }
         // A promise ignores its second result.
         let promise = loop.makePromise(of: Moonraftpb_MemberReport.self)
@@ -123,7 +131,7 @@ final class MemberReporter: Sendable {
         }
         OwnedThread(name: "member-query") { [self] in
             let report = work()
-            searches.subtract(1, ordering: .relaxed)
+            threads.withLock { $0[subject, default: 0] -= 1 }
             promise.succeed(report)
         }.detach()
         return promise.futureResult.always { _ in timer.cancel() }
