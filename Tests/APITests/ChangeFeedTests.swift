@@ -131,7 +131,7 @@ import Testing
                 "slow_disk operation=wal_sync microseconds=5000"
             ),
             (.slowApply(entries: 3, took: .milliseconds(5)), "slow_apply entries=3 microseconds=5000"),
-            (.plugin(PluginEvent(kind: .failed, id: "p")), "plugin kind=failed"), (.compaction(revision: 8), "compact"),
+            (.plugin(.failed), "plugin kind=failed"), (.compaction(revision: 8), "compact"),
             (.auth(revision: 1), nil), (.restored(revision: 1), nil),
         ]
         for (event, expected) in cases {

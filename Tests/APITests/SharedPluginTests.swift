@@ -107,6 +107,28 @@ import Testing
         }
     }
 
+    @Test func anActivationPublishesAPluginEvent() throws {
+        let lua = """
+            local out
+            return {
+              init = function() out = sink.open{ path = "events", sync = "never" } end,
+              on_event = function(batch)
+                for _, e in ipairs(batch) do if e.type == "plugin" then out:write(e.fields.kind) end end
+              end,
+            }
+            """
+        try withNode(plugin: (["init", "on_event"], lua)) { served in
+            try following(served) { settle in
+                try push(served, lua: rejecting("no"))
+                _ = try settle()
+                #expect(served.lines("events", count: 1) == ["loaded"])
+                try push(served, lua: "error('not today')")
+                _ = try settle()
+                #expect(served.lines("events", count: 2) == ["loaded", "failed"])
+            }
+        }
+    }
+
     @Test func aMemberRejectsASetThatIsDamagedDoesNotStartOrFailsItsTests() throws {
         try withNode(plugin: idle) { served in
             try following(served) { settle in

@@ -79,6 +79,14 @@ import Testing
         #expect(subscriber.take().gap == nil && subscriber.activate() == 7)
     }
 
+    @Test(arguments: [(2, 3...3), (4, 4...5)] as [(Int64, ClosedRange<Int64>)])
+    func aRepairThatLowersTheRevisionCutsTheGap(repaired: Int64, gap: ClosedRange<Int64>) throws {
+        let subscriber = subscriber(events: 2)
+        let changes = try (2...7).map { _ in try change() }
+        subscriber.publish(changes + [.restored(revision: repaired), changes[Int(repaired) - 1]])
+        #expect(subscriber.take().gap == gap)
+    }
+
     @Test func anInactiveSubscriberOnlyFollowsTheRevision() throws {
         let subscriber = subscriber(isActive: false)
         subscriber.publish([try change(), .compaction(revision: 1), .restored(revision: 8)])
@@ -103,7 +111,7 @@ import Testing
             (.alarm(AlarmEvent(raised: true, memberID: 1, type: 1)), "alarm_raised"),
             (.alarm(AlarmEvent(raised: false, memberID: 1, type: 1)), "alarm_cleared"),
             (.membership(MembershipEvent(kind: .promoted, memberID: 1)), "member_promoted"),
-            (.plugin(PluginEvent(kind: .failed, id: "p")), "plugin_failed"),
+            (.plugin(.failed), "plugin_failed"),
             (.slowDisk(operation: .walSync, took: .nanoseconds(1)), "slow_disk"),
             (.slowApply(entries: 1, took: .nanoseconds(1)), "slow_apply"),
         ]

@@ -67,14 +67,13 @@ final class Reloader: Sendable {
                         message: "\(file) binds no plugin; to run without plugins, write plugin = []")
                 }
                 reloaded(try engine.reload(bindings, for: .reload(how: how, by: caller)))
-                bus.publish([.plugin(PluginEvent(kind: .loaded, id: ""))])
                 return nil
             } catch {
                 logger.error(
                     "plugins not reloaded; the old set stays", metadata: ["reason": "\(error)"])
                 // The plugin thread has recorded a set that it could not start.
                 if !(error is PolicyError) { engine.recordFailedReload(how, by: caller, "\(error)") }
-                bus.publish([.plugin(PluginEvent(kind: .failed, id: ""))])
+                bus.publish([.plugin(.failed)])
                 return "\(error)"
             }
         }

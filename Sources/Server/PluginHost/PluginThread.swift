@@ -279,6 +279,8 @@ package final class PluginThread: Sendable {
                     plugins = replace(plugins, by: new.value, change, view, done)
                     hasMissedActivation = plugins.set.shared?.activation != new.value.set.shared?.activation
                     watch(plugins, deliveries)
+                    // Only now does the new set listen.
+                    if plugins === new.value { node.bus.publish([.plugin(.loaded)]) }
                 case .stop: isStopping = true
                 }
             }

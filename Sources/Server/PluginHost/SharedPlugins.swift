@@ -105,6 +105,7 @@ package final class SharedPlugins: Sendable {
             state.withLock({ $0.cluster.outcomes.last?.id }) != ended.id
         {
             engine.thread.audit(own: engine.thread.nodeAudit.record(ofFailed: ended, cluster))
+            node.bus.publish([.plugin(.failed)])
         }
         let ready = state.withLock { state -> PolicyEngine.Loaded? in
             let isNew = cluster.activation != state.cluster.activation
@@ -214,6 +215,7 @@ package final class SharedPlugins: Sendable {
                     to: own
                         + (missing?.keySubscriptions ?? []).filter { new in !own.contains { $0.plugin == new.plugin } })
                 if problem == "\(error)" { return }
+                owner.node.bus.publish([.plugin(.failed)])
                 owner.logger.error(
                     "the plugins of the cluster cannot be loaded; requests are rejected",
                     metadata: ["set": "\(cluster.active)", "reason": "\(error)"])

@@ -35,8 +35,8 @@ package final class EventSubscriber: Sendable {
     private let notify: @Sendable () -> Void
 
     /// - Parameters:
-    ///   - maxEvents: the maximum number of events in the queue (`limits.event-queue-length`).
-    ///   - maxBytes: the maximum number of bytes in the queue (`limits.event-queue-bytes`).
+    ///   - maxEvents: the maximum number of events in the queue.
+    ///   - maxBytes: the maximum number of bytes in the queue.
     ///   - isActive: false to queue nothing until `activate()`.
     ///   - notify: called on the publishing thread when an empty queue gets an event. Must not block.
     package init(
@@ -87,6 +87,9 @@ package final class EventSubscriber: Sendable {
                 if case .restored(let revision) = event {
                     if revision > before {
                         state.gap = (state.gap?.lowerBound ?? before + 1)...revision
+                    } else if let gap = state.gap {
+                        // History no longer has the revisions after this one.
+                        state.gap = gap.lowerBound <= revision ? gap.lowerBound...revision : nil
                     }
                 } else {
                     append(event, to: &state)

@@ -44,7 +44,7 @@ package enum NodeEvent: Sendable {
         case .leader: "leader_changed"
         case .membership(let change): "member_\(change.kind)"
         case .auth: "auth_changed"
-        case .plugin(let plugin): "plugin_\(plugin.kind)"
+        case .plugin(let plugin): "plugin_\(plugin)"
         case .slowDisk: "slow_disk"
         case .slowApply: "slow_apply"
         }
@@ -74,17 +74,8 @@ package struct MembershipEvent: Sendable, Equatable {
     package var memberID: MemberID
 }
 
-/// A plugin was loaded, replaced, or failed its checks.
-package struct PluginEvent: Sendable, Equatable {
-    package enum Kind: String, Sendable { case loaded, failed, stopped }
-    package var kind: Kind
-    package var id: String
-
-    package init(kind: Kind, id: String) {
-        self.kind = kind
-        self.id = id
-    }
-}
+/// How a reload or an activation of plugins has ended.
+package enum PluginEvent: String, Sendable { case loaded, failed }
 
 /// The disk operation that was slow.
 package enum DiskOperation: String, Sendable { case walSync = "wal_sync", backendCommit = "backend_commit" }

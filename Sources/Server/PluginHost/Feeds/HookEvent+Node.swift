@@ -31,7 +31,7 @@ extension HookEvent {
             fields = [("kind", .text(change.kind.rawValue)), ("member", .text(change.memberID.description))]
         case .plugin(let plugin):
             type = "plugin"
-            fields = [("kind", .text(plugin.kind.rawValue))]
+            fields = [("kind", .text(plugin.rawValue))]
         case .slowDisk(let operation, let took):
             type = "slow_disk"
             fields = [
