@@ -54,6 +54,20 @@ import Testing
         #expect(isStale != isSeen)
     }
 
+    @Test(arguments: ["u/a", "i/b", "other"]) func onlyAForeignPutBelowThePrefixEndsTheClaim(key: String) throws {
+        write("i/a", by: "p", seenBy: [1])
+        machine.put("u/unseen", "1")
+        machine.put(key, "1")
+        let table = try machine.restarted().state.timers
+        #expect(derivation.occupiedPrefix(in: table) { _ in 1 } == (key == "i/b" ? bytes("i/") : nil))
+        #expect(derivation.occupiedPrefix(in: table) { _ in 0 } == nil)
+    }
+
+    @Test func aStepOnItsWayCannotRenewAClaim() {
+        machine.put("i/a", "1")
+        #expect(machine.apply(step(3)).error == nil && machine.state.timers.claims.isEmpty)
+    }
+
     @Test func aStepOnItsWayCannotHideAnUnseenWrite() {
         machine.put("u/a", "1")
         #expect(machine.apply(step(2)).error == .timerStepTaken && isStale)
@@ -69,6 +83,6 @@ import Testing
     }
 
     @Test func aRestartKeepsIt() throws {
-        #expect(try machine.restarted().state.timers.maintained == [derivation])
+        #expect(try machine.restarted().state.timers.claims == [derivation])
     }
 }

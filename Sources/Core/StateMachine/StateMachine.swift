@@ -128,7 +128,7 @@ package final class StateMachine {
         if changesKeys || result.error == nil, Command.isClientWrite(data, changesKeys: changesKeys) {
             lastWrite = ClientWrite(index: index, term: term, second: times.newestSecond)
         }
-        if changesKeys, !timers.maintained.isEmpty { checkDerivations(after: data, &result) }
+        if changesKeys, !timers.claims.isEmpty { checkDerivations(after: data, &result) }
         guard hasReadDamage else { return result }
         hasFailedOnDamage = result.error == .dataLoss
         return ApplyResult(error: .dataLoss, revision: result.revision, events: result.events)

@@ -11,6 +11,7 @@ import MoonraftPluginRuntime
 import MoonraftPluginSinks
 import MoonraftRPC
 import MoonraftReplica
+import MoonraftStateMachine
 import MoonraftText
 import MoonraftThreads
 import NIOCore
@@ -136,6 +137,8 @@ package final class PolicyEngine: Sendable {
             for _ in 0..<Self.maxReloadAttempts {
                 if let stall = thread.watchdog.stall { throw PluginError(message: stall) }
                 let loaded = try load(own, shared: shared)
+                // A set that the cluster has activated must load in any case.
+                if shared == nil { try checkDerivedPrefixes(of: loaded) }
                 // The new set can open its sinks only after the old one has closed them. So the plugin thread switches
                 // first, and switches back if that fails.
                 //
@@ -183,6 +186,21 @@ package final class PolicyEngine: Sendable {
             chains: (0..<gateCount.load(ordering: .relaxed)).map { _ in
                 SpareChain(set: set, chain: Handover(HookChain(set)))
             })
+    }
+
+    /// Rejects a new derived prefix that has keys of clients. One that is bound already has stopped its job, and must not block
+    /// other changes.
+    func checkDerivedPrefixes(of loaded: Loaded) throws(PluginError) {
+        let table = node.status.replicated.timers.withLock { $0 }
+        for new in loaded.set.derivations {
+            guard let obstacle = new.obstacle(in: table, node.store),
+                !loaded.previous.derivations.contains(where: { $0.job == new.job && $0.prefixes.contains(obstacle.key) }
+                )
+            else { continue }
+            throw PluginError(
+                location: loaded.set[new.plugin]?.binding.location,
+                message: "plugin \"\(new.plugin)\": \(obstacle.text)")
+        }
     }
 
     /// Whether another set was published since this one was loaded.

@@ -244,6 +244,7 @@ package final class SharedPlugins: Sendable {
             do {
                 let shared = try SharedBindings(cluster, activation: pending.id, set: pending.set)
                 let loaded = try owner.engine.load(shared: shared)
+                try owner.engine.checkDerivedPrefixes(of: loaded)
                 try owner.engine.tryOut(shared)
                 let directory = owner.node.options.dataDirectory + "/plugin-tests"
                 // These passed their tests before they became active. After an upgrade, a test that expects the old wording

@@ -65,7 +65,7 @@ def test_an_index_over_stored_keys_is_exact_although_clients_write_and_the_leade
             except grpc.RpcError:
                 done.wait(0.1)
 
-    fill(client, [(b"/users/%05d" % n, b'{"city": "a"}') for n in range(10_000)] + [(b"/by-city/stale", b"")])
+    fill(client, [(b"/users/%05d" % n, b'{"city": "a"}') for n in range(10_000)])
     bindings, done = install(tmp_path, ["A secondary index"]), threading.Event()
     writers = threading.Thread(target=concurrently, args=(cluster, write, 6))
     writers.start()
@@ -81,7 +81,7 @@ def test_an_index_over_stored_keys_is_exact_although_clients_write_and_the_leade
         writers.join()
         leader.spawn()
         eventually(leader.status, 60)
-    assert script(followers[0], "by-city/build")["run"]["number"] == 1
+    assert script(followers[0], "by-city/build")["run"]["number"] == begun["number"]
     client = followers[0].client
     assert contents(client, b"/by-city/") == {
         "/by-city/%s%s" % (json.loads(value)["city"], key[6:]): key for key, value in contents(client, b"/users/").items()}

@@ -130,12 +130,6 @@ test("a delete of the whole source keeps the position of a rebuild, and a smalle
   t.equal(p:kv_get("/d/%position"), "/s/x")
 end)
 
-test("swapped prefixes delete no data", function(t)
-  local p = index(t, { by = "f" }, { kv = { ["/d/ann"] = "data" } })
-  t.denied(p:job("build"), "invalid_argument", "swapped")
-  t.equal(p:kv_get("/d/ann"), "data")
-end)
-
 test("a stored number that overflows does not stop the build", function(t)
   local p = index(t, { by = "f" }, { kv = { ["/s/1"] = '{"f": 1e999}' } })
   t.equal(p:job("build").findings, { { key = "/s/1", text = "f is too large a number" } })

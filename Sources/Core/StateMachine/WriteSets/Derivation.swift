@@ -2,6 +2,9 @@
 //
 // A run records what it derives from what. An entry names the derivations whose hooks have seen it. Apply compares the two
 // with the keys that have really changed, so a path that knows nothing about derived keys makes them stale, never wrong.
+//
+// The record is also the job's claim to its prefixes, without which it may delete nothing there. The claim outlasts the binding, and
+// ends when somebody else puts a key below them.
 
 import MoonraftFormats
 import MoonraftKVCodec
@@ -44,6 +47,26 @@ package struct Derivation: Equatable, Sendable {
     package var plugin: String { String(job.prefix { $0 != "/" }) }
 
     package func derives(_ key: some Sequence<UInt8>) -> Bool { prefixes.contains { key.starts(with: $0) } }
+
+    /// Whether somebody other than its plugin has put a key below its prefixes.
+    func hasForeignPut(in batch: EventBatch) -> Bool {
+        batch.events.indices.contains { position in
+            let event = batch.events[position]
+            return !event.isDelete && batch.with(event.key) { derives($0) } && batch.author(of: position) != plugin
+        }
+    }
+
+    /// The prefixes that its job has not claimed yet.
+    package func unclaimedPrefixes(in table: TimerTable) -> [[UInt8]] {
+        let claim = table[job]?.job?.derivation
+        return prefixes.filter { claim?.derives($0) != true }
+    }
+
+    /// A prefix that has keys which no job has derived, so that a run would delete the data of clients. The keys of
+    /// another job do not count, because its binding may only have changed its id.
+    package func occupiedPrefix(in table: TimerTable, keyCount: ([UInt8]) -> Int) -> [UInt8]? {
+        prefixes.first { prefix in !table.claims.contains { $0.derives(prefix) } && keyCount(prefix) > 0 }
+    }
 
     /// Whether the derived keys may be wrong after these changes.
     func isBroken(by batch: EventBatch, isSeen: Bool) -> Bool {

@@ -96,8 +96,8 @@ package struct TimerTable: Equatable, Sendable, ProtobufRepresentable {
     package private(set) var states: [String: TimerState] = [:]
     /// By the id of the binding.
     package private(set) var missed: [String: MissedEnds] = [:]
-    /// The derivations of the jobs that are not outdated, in the order of their names. Apply asks for them after each write.
-    private(set) var maintained: [Derivation] = []
+    /// The derivations of all jobs, in the order of their names. Apply asks for them after each write.
+    private(set) var claims: [Derivation] = []
 
     package init() {}
 
@@ -130,6 +130,8 @@ package struct TimerTable: Equatable, Sendable, ProtobufRepresentable {
             } else {
                 let findings = job.findings + (state.job?.findings ?? [])
                 state.job?.findings = Array(findings.prefix(JobState.maxFindings))
+                // The claim may have ended while the step was on its way.
+                if job.isOutdated, job.derivation == nil { state.job?.derivation = nil }
             }
         }
         setState(state, of: step.timer)
@@ -147,14 +149,18 @@ package struct TimerTable: Equatable, Sendable, ProtobufRepresentable {
         setState(state, of: job)
     }
 
+    mutating func endClaim(of job: String) {
+        var state = states[job]
+        state?.job?.derivation = nil
+        setState(state, of: job)
+    }
+
     private mutating func setState(_ state: TimerState?, of timer: String) {
         states[timer] = state
-        maintained.removeAll { $0.job == timer }
-        guard let job = state?.job, !job.isOutdated, let derivation = job.derivation, derivation.job == timer else {
-            return
-        }
-        maintained.append(derivation)
-        maintained.sort { $0.job < $1.job }
+        claims.removeAll { $0.job == timer }
+        guard let derivation = state?.job?.derivation, derivation.job == timer else { return }
+        claims.append(derivation)
+        claims.sort { $0.job < $1.job }
     }
 
     mutating func note(_ end: MissedEnds.End, missedBy plugin: String) {
@@ -180,8 +186,9 @@ package struct TimerTable: Equatable, Sendable, ProtobufRepresentable {
 
 extension Command {
     /// A step without writes.
-    package static func step(_ step: TimerStep, under activation: UInt64) -> [UInt8] {
+    package static func step(_ step: TimerStep, if reads: [TrackedRead] = [], under activation: UInt64) -> [UInt8] {
         var writeSet = PluginWriteSet()
+        writeSet.reads = reads
         writeSet.timer = step
         return adding(
             writeSet.encoded, to: evaluated(encode(kind: .txn, origin: .plugin, body: []), under: activation))

@@ -1,3 +1,5 @@
+import MoonraftKVCodec
+import MoonraftMVCC
 import MoonraftStateMachine
 
 extension LoadedPlugin {
@@ -38,6 +40,25 @@ extension Derivation {
 
     package func state(in table: TimerTable) -> DerivedState { DerivedState(table[job], fingerprint) }
 
+    /// Why its job must not run; nil unless a prefix has keys of clients.
+    package func obstacle(in table: TimerTable, _ store: MVCCStore) -> JobState.Finding? {
+        occupiedPrefix(in: table) { store.total(below: $0).keys }.map { prefix in
+            JobState.Finding(
+                key: prefix,
+                text: "the derived prefix \"\(HookScope.shown(prefix))\" has keys that the plugin has not written; "
+                    + "choose another prefix, or delete them")
+        }
+    }
+
+    /// What must still hold when a run begins and claims its prefixes. Call it before ``obstacle(in:_:)``.
+    package func claimConditions(in table: TimerTable, _ store: MVCCStore) -> [TrackedRead] {
+        unclaimedPrefixes(in: table).map { prefix in
+            let total = store.total(below: prefix)
+            return TrackedRead(
+                prefix, KeyInterval(prefix: prefix).rangeEnd, .size(keys: total.keys, bytes: total.bytes))
+        }
+    }
+
     /// What the leader does about the job.
     package enum Action: Sendable {
         /// Goes on with the present run, if there is one.
@@ -52,5 +73,13 @@ extension Derivation {
         guard run.isOutdated else { return .proceed }
         // The clock of an earlier leader may have been ahead.
         return (now &- last.startedAt).magnitude < Self.minRebuildIntervalMilliseconds ? .wait : .rebuild
+    }
+}
+
+extension MVCCStore {
+    fileprivate func total(below prefix: [UInt8]) -> LiveTotal {
+        prefix.withUnsafeBytes { key in
+            KeyInterval(prefix: prefix).rangeEnd.withUnsafeBytes { total(key: key, rangeEnd: $0) }
+        }
     }
 }

@@ -7,10 +7,12 @@ import MoonraftStateMachine
 extension HookChain {
     /// Updates ``HookScope/seenBy`` after an enforced plugin has allowed the request in a hook that can write.
     ///
-    /// - Parameter before: the operations before that hook.
-    func noteSeen(by plugin: LoadedPlugin, in hook: PluginHook, before: [PluginOp]) {
+    /// - Parameters:
+    ///   - before: the operations before that hook.
+    ///   - unclaimed: the prefixes below which its writes were dropped.
+    func noteSeen(by plugin: LoadedPlugin, in hook: PluginHook, before: [PluginOp], unclaimed: [[UInt8]]) {
         for derivation in set.derivations {
-            let isOwn = derivation.plugin == plugin.id
+            let isOwn = derivation.plugin == plugin.id && !unclaimed.contains(where: derivation.prefixes.contains)
             let ownHookHasRun = isOwn && hook == .admitMutate
             if !ownHookHasRun, scope.isChanged, !derivation.hasSameSourceWrites(before, scope.request.ops) {
                 scope.seenBy.removeAll { $0 == derivation.fingerprint }
@@ -20,22 +22,40 @@ extension HookChain {
         }
     }
 
-    /// Nil unless somebody other than its plugin writes below a derived prefix.
+    /// Nil unless somebody writes below a derived prefix who must not.
     func foreignWriteRejection(_ request: PluginRequest) -> RPCStatus? {
         for op in request.endsLease ? request.added : request.ops[...] where op.changesKeys {
             for derivation in set.derivations {
-                guard let prefix = derivation.prefixes.first(where: { KeyMatch.touches(op.key, op.rangeEnd, $0) }),
-                    op.author?.id != derivation.plugin, !derivation.sources.allSatisfy(op.deletesAll)
-                else { continue }
-                let text = "the keys below \"\(HookScope.shown(prefix))\" are derived, and only this plugin writes them"
-                return RPCStatus(.invalidArgument, plugin: derivation.plugin, text)
+                for prefix in derivation.prefixes where KeyMatch.touches(op.key, op.rangeEnd, prefix) {
+                    guard let reason = derivation.objection(to: op, below: prefix, scope.storeView) else { continue }
+                    let text = "the keys below \"\(HookScope.shown(prefix))\" \(reason)"
+                    return RPCStatus(.invalidArgument, plugin: derivation.plugin, text)
+                }
             }
         }
+        return nil
+    }
+
+    /// The derived prefixes of a plugin that its jobs have not claimed. Nil if one has keys: the plugin's hook must not run
+    /// then, because it would take them for its own.
+    func unclaimedPrefixes(of plugin: LoadedPlugin) -> [[UInt8]]? {
+        guard !plugin.derived.isEmpty, let store = scope.storeView else { return [] }
+        let unclaimed = set.derivations.filter { $0.plugin == plugin.id }.flatMap(store.unclaimedPrefixes)
+        guard unclaimed.contains(where: store.hasKeys) else { return unclaimed }
+        resumed = nil
         return nil
     }
 }
 
 extension Derivation {
+    /// A claimed prefix belongs to its plugin. Clients keep one that is not claimed for as long as it has keys.
+    fileprivate func objection(to op: PluginOp, below prefix: [UInt8], _ store: (any PluginStoreView)?) -> String? {
+        let isClaimed = store?.unclaimedPrefixes(of: self).contains(prefix) != true
+        if op.author?.id == plugin { return isClaimed ? nil : "do not belong to this plugin yet" }
+        if sources.allSatisfy(op.deletesAll) || (!isClaimed && store?.hasKeys(below: prefix) == true) { return nil }
+        return "are derived, and only this plugin writes them"
+    }
+
     fileprivate func hasSameSourceWrites(_ before: [PluginOp], _ after: [PluginOp]) -> Bool {
         func writesSource(_ op: PluginOp) -> Bool {
             op.changesKeys && sources.contains { KeyMatch.touches(op.key, op.rangeEnd, $0) }

@@ -343,6 +343,7 @@ package final class HookChain {
         _ hook: PluginHook, _ link: Link, _ position: Int, _ warnings: inout [String]
     ) -> Decision? {
         scope.clearNotes()
+        guard let unclaimed = hook == .admitMutate ? unclaimedPrefixes(of: link.plugin) : [] else { return nil }
         if link.isOpen && !link.breaker.allows(now: clock.monotonic()) {
             link.vm.counters.skipped(hook)
             note(link.plugin, hook, .skipped, vm: nil, text: "circuit breaker open")
@@ -364,20 +365,22 @@ package final class HookChain {
             }
             scope.isChanged = scope.isChanged || wasChanged
         }
-        guard let outcome = outcome(of: hook, link) else {
+        guard let outcome = outcome(of: hook, link, unclaimed) else {
             stop = Position(hook: hook, index: position, warnings: warnings)
             if scope.replay.wantedLease != nil { return .wait(for: .lease) }
             return .wait(for: scope.hasReadIndex ? .appliedState : .readIndex)
         }
         switch outcome {
         case .allowed: keepPreconditions(of: link, hook)
-        case .rejected, .failed: if restsOnPendingWrites(link.plugin) { return .wait(for: .appliedState) }
+        case .rejected, .failed:
+            // That may be due to a write that never takes effect.
+            if link.plugin.mode == .enforce, reads?.dependsOnPendingWrites == true { return .wait(for: .appliedState) }
         }
         if case .failed(_, _, isExcused: true) = outcome { link.breaker.failed(now: clock.monotonic()) }
         let ruling = Ruling(outcome, of: hook, plugin: link.plugin.id, mode: link.plugin.mode, isDryRun: scope.isDryRun)
         keepsChanges = ruling.keepsChanges
         if mayChange, !set.derivations.isEmpty, link.plugin.mode == .enforce, case .allowed = outcome {
-            noteSeen(by: link.plugin, in: hook, before: before)
+            noteSeen(by: link.plugin, in: hook, before: before, unclaimed: unclaimed)
         }
         carryOut(ruling, hook, link, &warnings)
         // The keys end anyway, and `missingSubscribers` names the plugin. But it may have rejected what another one has added.
@@ -386,7 +389,7 @@ package final class HookChain {
     }
 
     /// Calls a hook. Nil if it was stopped, and must run again after a wait.
-    private func outcome(of hook: PluginHook, _ link: Link) -> HookOutcome? {
+    private func outcome(of hook: PluginHook, _ link: Link, _ unclaimed: [[UInt8]]) -> HookOutcome? {
         if hook == .admitMutate, scope.request.hidesEndingKeys, !link.plugin.writes.isEmpty {
             let text = PluginRequest.tooManyEndingKeys
             return .failed(detail: text, summary: text, isExcused: link.isOpen)
@@ -396,6 +399,8 @@ package final class HookChain {
             if case .stopped = result { return nil }
             if link.isOpen { link.breaker.succeeded() }
             if case .rejected = result { return try rejection(by: hook, link.vm) }
+            // A job can claim only an empty prefix. Its first run makes up for these writes.
+            for prefix in unclaimed { scope.notes.added.removeAll { $0.key.starts(with: prefix) } }
             if !scope.notes.added.isEmpty { appendAddedWrites() }
             return .allowed(
                 isChanged: HookSet.writing.contains(hook) && scope.isChanged, addedWrites: scope.notes.added.count)
@@ -467,11 +472,6 @@ package final class HookChain {
         scope.request.ops += scope.notes.added
         scope.isChanged = true
         scope.showOps()
-    }
-
-    /// Whether a rejection or failure may be due to a write that never takes effect.
-    private func restsOnPendingWrites(_ plugin: LoadedPlugin) -> Bool {
-        plugin.mode == .enforce && scope.reads?.dependsOnPendingWrites == true
     }
 
     /// What the client learns about a failure. Messages of Lua can contain stored data, so only the log has them.

@@ -1,4 +1,6 @@
+import MoonraftKVCodec
 import MoonraftMVCC
+import MoonraftStateMachine
 
 /// A key with its value, as returned by `kv.get` and `kv.range`.
 package struct PluginKeyValue: Sendable, Equatable {
@@ -50,6 +52,8 @@ package protocol PluginStoreView: AnyObject {
     func lease(_ id: Int64) -> PluginLease.Lookup
     /// The state of a prefix that the binding with this id derives.
     func state(of derived: DerivedPrefix, plugin: String) -> DerivedState
+    /// The prefixes below which a plugin must not write yet, because their job has not claimed them.
+    func unclaimedPrefixes(of derivation: Derivation) -> [[UInt8]]
     /// Whether a read since the last call has needed a damaged record. Its result is then incomplete.
     func takeDamage() -> Bool
 }
@@ -57,6 +61,9 @@ package protocol PluginStoreView: AnyObject {
 extension PluginStoreView {
     package func takeDamage() -> Bool { false }
     package func state(of derived: DerivedPrefix, plugin: String) -> DerivedState { .stale }
+    package func unclaimedPrefixes(of derivation: Derivation) -> [[UInt8]] { [] }
+
+    func hasKeys(below prefix: [UInt8]) -> Bool { total(prefix, KeyInterval(prefix: prefix).rangeEnd).keys > 0 }
 }
 
 /// Orders of pairs other than by key.

@@ -113,6 +113,10 @@ package class PolicyStoreView: PluginStoreView {
         timers.map { derived.state(in: $0(), plugin: plugin) } ?? .ready
     }
 
+    package func unclaimedPrefixes(of derivation: Derivation) -> [[UInt8]] {
+        timers.map { derivation.unclaimedPrefixes(in: $0()) } ?? []
+    }
+
     private func read(
         _ key: [UInt8], _ rangeEnd: [UInt8], into writer: inout ByteWriter,
         _ adjust: (inout RangeQuery) -> Void

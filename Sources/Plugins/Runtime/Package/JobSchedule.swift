@@ -72,6 +72,20 @@ extension TimerState {
         return state
     }
 
+    /// The state of a job that cannot begin. It keeps the claim of its last run, in case the operator goes back.
+    package static func stoppedJob(after last: TimerState?, by obstacle: JobState.Finding, version: String, now: Int64)
+        -> TimerState
+    {
+        var state = beginningJob(after: last, version: version, building: last?.job?.derivation, revision: 0, now: now)
+        state.cursor = nil
+        state.job?.isCancelled = true
+        state.job?.isOutdated = true
+        state.job?.failure = obstacle.text
+        state.job?.findings = [JobState.Finding(key: obstacle.key, text: "has keys of clients")]
+        state.job?.findingCount = 1
+        return state
+    }
+
     /// The same state for the next entry. The table keeps the findings so far.
     package var following: TimerState {
         var state = self

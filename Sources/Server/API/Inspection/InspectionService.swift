@@ -75,8 +75,9 @@ final class InspectionService {
             let times = context.status.replicated.times.withLock { $0 }
             if wanted.time > 0 {
                 response.addPoint(at: wanted.time, times, now: secondsSince1970())
+                let table = context.status.replicated.timers.withLock { $0 }
                 for derivation in request.path.gate?.engine.holder.current.derivations ?? [] {
-                    for prefix in derivation.prefixes {
+                    for prefix in derivation.prefixes where prefix != derivation.obstacle(in: table, store)?.key {
                         response.derivedPrefixes[String(decoding: prefix, as: UTF8.self)] = derivation.plugin
                     }
                 }

@@ -30,7 +30,8 @@ enum JobCall {
     private static func change(_ request: Request, _ wanted: Moonraftpb_PluginRunJobRequest, attempts: Int) throws {
         let context = request.context
         let (plugin, gate) = try find(wanted.name, request)
-        let last = context.status.replicated.timers.withLock { $0[wanted.name] }
+        let table = context.status.replicated.timers.withLock { $0 }
+        let last = table[wanted.name]
         var response = Moonraftpb_PluginRunJobResponse()
         response.header = context.generatedHeader()
         response.wasRunning = last?.job != nil && last?.cursor != nil
@@ -38,17 +39,23 @@ enum JobCall {
         guard response.wasRunning == wanted.cancel else { return request.respond(response.encoded) }
 
         let step: TimerStep
+        var conditions: [TrackedRead] = []
         if wanted.cancel, let last {
             step = TimerStep(timer: wanted.name, state: last.following, kind: .cancel)
         } else {
+            let derivation = gate.derivation(builtBy: wanted.name)
+            conditions = derivation?.claimConditions(in: table, context.node.store) ?? []
+            if let obstacle = derivation?.obstacle(in: table, context.node.store) {
+                throw RPCStatus(.failedPrecondition, plugin: plugin.id, obstacle.text)
+            }
             let state = TimerState.beginningJob(
                 after: last, version: plugin.version, arguments: Array(wanted.arguments.utf8),
-                building: gate.derivation(builtBy: wanted.name), revision: context.node.store.currentRevision,
+                building: derivation, revision: context.node.store.currentRevision,
                 now: timeSince1970().wholeMilliseconds)
             step = TimerStep(timer: wanted.name, state: state)
         }
         response.run = step.state.job?.run ?? 0
-        request.path.propose(Command.step(step, under: gate.activation)) { [response] failure in
+        request.path.propose(Command.step(step, if: conditions, under: gate.activation)) { [response] failure in
             guard let failure else { return request.respond(response.encoded) }
             guard failure.reason == .timerStepTaken, attempts > 1 else { return request.reject(failure) }
             do { try change(request, wanted, attempts: attempts - 1) } catch { request.reject(RPCStatus(error)) }

@@ -101,11 +101,7 @@ final class TimerService {
         let action = derivation?.action(after: last, now: now)
         if action == .wait { return }
         if job.plugin.mode == .enforce, action == .rebuild || schedule.isDue(after: last, version: job.plugin.version) {
-            let revision = context.node.store.currentRevision
-            record(
-                .beginningJob(
-                    after: last, version: job.plugin.version, building: derivation, revision: revision, now: now),
-                of: job)
+            begin(job, building: derivation, table, now: now)
         } else if var state = last?.following, state.job != nil, state.cursor != nil {
             state.steps &+= 1
             if schedule.repairs == .each { return repairNextMiss(job, state, table.missed[job.plugin.id], now: now) }
@@ -115,6 +111,22 @@ final class TimerService {
                 || (derivation != nil && job.plugin.jobs.values.allSatisfy { $0.repairs == nil })
             run(TimerStep(timer: job.name, state: state, kind: repairsAll ? .repair : .advance), of: job)
         }
+    }
+
+    /// Begins a run, or reports once that it would delete keys of clients.
+    private func begin(_ job: Script, building derivation: Derivation?, _ table: TimerTable, now: Int64) {
+        let last = table[job.name]
+        let version = job.plugin.version
+        let store = context.node.store
+        let conditions = derivation?.claimConditions(in: table, store) ?? []
+        guard let obstacle = derivation?.obstacle(in: table, store) else {
+            let state = TimerState.beginningJob(
+                after: last, version: version, building: derivation, revision: store.currentRevision, now: now)
+            return record(state, of: job, if: conditions)
+        }
+        if last?.job?.failure == obstacle.text { return }
+        job.plugin.logFailedStep(of: job.name, job.hook, obstacle.text)
+        record(.stoppedJob(after: last, by: obstacle, version: version, now: now), of: job)
     }
 
     /// Takes a step of a job that repairs one missed end after the other. What cannot be repaired becomes a finding.
@@ -158,12 +170,12 @@ final class TimerService {
     // MARK: Steps
 
     /// Takes a step without the script, such as the beginning of a job, or the time from which a timer counts.
-    private func record(_ state: TimerState, of script: Script, kind: TimerStep.Kind = .advance) {
+    private func record(
+        _ state: TimerState, of script: Script, kind: TimerStep.Kind = .advance, if reads: [TrackedRead] = []
+    ) {
         running.insert(script.name)
-        path.propose(Command.step(TimerStep(timer: script.name, state: state, kind: kind), under: gate.activation)) {
-            [self] in
-            finished(script, $0)
-        }
+        let step = TimerStep(timer: script.name, state: state, kind: kind)
+        path.propose(Command.step(step, if: reads, under: gate.activation)) { [self] in finished(script, $0) }
     }
 
     private func run(_ step: TimerStep, of script: Script, repairing missed: MissedEnds.End? = nil) {
