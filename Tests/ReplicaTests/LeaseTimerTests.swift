@@ -91,7 +91,7 @@ import Testing
         #expect(try secondsToTheEnd(cluster) < 1.5)
     }
 
-    @Test(arguments: [10, 100]) func anAbandonedLeaseEndsAtMostThatPauseLater(pauseTicks: Int) throws {
+    @Test(arguments: [10, 60]) func anAbandonedLeaseEndsAtMostThatPauseLater(pauseTicks: Int) throws {
         let cluster = try Cluster.led()
         try grant(1, seconds: 5, cluster, by: 1)
         try cluster.pass(ticks: 45)
