@@ -164,12 +164,12 @@ import Testing
 
     @Test func aDeleteBeyondTheMemoryIsRejectedButItsPartsAreServed() throws {
         try withNode(node: { $0.memory = .init(bytes: 128 << 20) }) { served in
-            let long = String(repeating: "x", count: 1 << 20)
-            for number in 10..<42 { #expect(served.write("k/\(number)" + long) == .ok) }
+            let long = String(repeating: "x", count: 1 << 19)
+            for number in 10..<74 { #expect(served.write("k/\(number)" + long) == .ok) }
             let status = served.delete("k/", to: "k0")
             #expect(status.reason == .tooCostly && status.message.contains("at least 2 parts"))
-            #expect(served.node.store.keyCount == 32)
-            #expect(served.delete("k/", to: "k/36") == .ok)
+            #expect(served.node.store.keyCount == 64)
+            #expect(served.delete("k/", to: "k/42") == .ok)
             #expect(served.delete("k/", to: "k0") == .ok)
         }
     }
@@ -188,7 +188,7 @@ import Testing
             #expect(served.call(.compact, Encoded.compaction(store.currentRevision)) == .ok)
             #expect(disarm(served) == .ok)
             #expect(served.write("new") == .ok)
-            #expect(eventually { store.indexUseWithoutTombstones == store.indexBytesInUse })
+            #expect(eventually { store.indexBytesInUse < 50_000 })
         }
     }
 

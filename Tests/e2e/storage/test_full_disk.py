@@ -116,7 +116,7 @@ def test_required_audit_records_do_not_block_the_way_out_of_a_full_disk(tmp_path
 
         def repeat_until_rejected(call, *arguments):
             with refused("FAILED_PRECONDITION"):
-                for _ in range(1000):
+                for _ in range(5000):
                     call(*arguments)
 
         with member.start().client() as client:
