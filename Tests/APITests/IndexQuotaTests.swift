@@ -167,7 +167,7 @@ import Testing
             let long = String(repeating: "x", count: 1 << 19)
             for number in 10..<74 { #expect(served.write("k/\(number)" + long) == .ok) }
             let status = served.delete("k/", to: "k0")
-            #expect(status.reason == .tooCostly && status.message.contains("at least 2 parts"))
+            #expect(status.code == .invalidArgument && status.message.contains("at least 2 parts"))
             #expect(served.node.store.keyCount == 64)
             #expect(served.delete("k/", to: "k/42") == .ok)
             #expect(served.delete("k/", to: "k0") == .ok)
