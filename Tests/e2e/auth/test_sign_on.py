@@ -74,7 +74,9 @@ def test_groups_become_roles_of_the_cluster(provider, member):
     assert rejection(client, seller, b"/other") == DENIED
     assert rejection(client, provider.token("platform"), b"/other") is None
     assert rejection(client, provider.token("root")) == DENIED
-    assert "its own user of this name" in rejection(client, provider.token(email="root"))[1]
+    accounts.add_user(member.root, "local")
+    assert "its own user of this name" in rejection(client, provider.token(email="local"))[1]
+    assert rejection(client, provider.token(email="root")) == BAD_TOKEN
     for claims in ({"iss": "https://other"}, {"aud": "other"}, {"exp": 1}, {"email_verified": False}):
         assert rejection(client, provider.token(**claims)) == BAD_TOKEN
         assert failure(accounts.token, client, "token", provider.token(**claims)) == BAD_LOGIN

@@ -64,14 +64,17 @@ local function identify(token, issuer)
   if type(user) ~= "string" or user == "" then return nil, "the claim of the user is missing" end
   if issuer.checks_email and tostring(claims.email_verified) == "false" then return nil, "the email is not verified" end
   local found = { user = issuer.user_prefix .. user, expires = claims.exp + issuer.leeway }
+  -- This holds also without users in the cluster, where rules may name root.
+  if found.user == "root" then return nil, "a token cannot be root by its name; map another name to that role" end
   if issuer.groups then
     found.roles = mapping.roles({ [issuer.groups] = names_in(claims, issuer, ""), [issuer.users] = { user } })
     found.external = true
-  elseif found.user == "root" then -- also without users in the cluster, where rules may name it
-    return nil, "a token cannot be root by its name; use user_roles or group_roles"
   else
-    found.roles = names_in(claims, issuer, issuer.role_prefix)
-    found.unprivileged = true
+    found.roles, found.unprivileged = {}, true
+    for _, role in ipairs(names_in(claims, issuer, issuer.role_prefix)) do
+      -- Rules could not tell it from the cluster's role.
+      if role ~= "root" then found.roles[#found.roles + 1] = role end
+    end
   end
   return found
 end

@@ -198,6 +198,23 @@ test("a token is not root by its name, but a static token can be", function(t)
   t.falsy(static.unprivileged)
 end)
 
+test("a token with mapped roles is not root by its name either", function(t)
+  local keys = t.keyset{ { kid = "a", alg = "ES256" } }
+  local p = auth(t, { jwt = {
+    { keys = keys, audience = "plain", group_roles = { ops = { "root" } } },
+    { keys = keys, audience = "prefixed", group_roles = { ops = { "root" } }, user_prefix = "sso:" },
+  } })
+  local function token(aud) return t.jwt{ kid = "a", alg = "ES256", claims = { sub = "root", aud = aud, exp = 1700000600 } } end
+  t.equal(p:authn({ token = token("plain") }).verdict, "pass")
+  t.equal(p:authn({ token = token("prefixed") }).user, "sso:root")
+end)
+
+test("a claim does not give the role root", function(t)
+  local p = auth(t, { jwt = { { keys = t.keyset{ { kid = "a", alg = "ES256" } } } } })
+  local claims = { sub = "ann", roles = { "root", "shop" }, exp = 1700000600 }
+  t.equal(p:authn({ token = t.jwt{ kid = "a", alg = "ES256", claims = claims } }).roles, { "shop" })
+end)
+
 test("keys must not expire between two refreshes", function(t)
   t.contains(t.load_error{ config = { jwt = { { issuer = "https://id", keys_max_age = "9m" } } } }, "at least twice")
   auth(t, { jwt = { { issuer = "https://id", keys_max_age = "10m" } } })
