@@ -4,6 +4,7 @@ Method: one cluster for the whole file, on loopback behind the faulty network of
 share a start. Each test leaves three healthy members behind. The expectations are etcd's; what etcd lacks is marked.
 """
 
+import base64
 import json
 import threading
 import time
@@ -402,6 +403,9 @@ def test_a_write_whose_call_has_ended_does_not_reach_the_next_leader(cluster, pr
     try:
         awaited = member.client.future("KV.Put", 20, key=prefix + b"awaited")
         abandoned = member.client.future("KV.Put", 0.2 if ending == "deadline" else 20, key=prefix + b"abandoned")
+        with pytest.raises(TimeoutError):
+            body = json.dumps({"key": base64.b64encode(prefix + b"abandoned over HTTP").decode()}).encode()
+            urllib.request.urlopen("http://127.0.0.1:%d/v3/kv/put" % member.client_port, body, timeout=0.3)
         # The calls share a connection, so the member has seen what came before each read.
         member.client.get(prefix, serializable=True)
         assert abandoned.exception() if ending == "deadline" else abandoned.cancel()
@@ -414,6 +418,6 @@ def test_a_write_whose_call_has_ended_does_not_reach_the_next_leader(cluster, pr
         if not IS_ETCD:
             awaited.result()
         eventually(lambda: put_somewhere([member], prefix + b"later", b""), 20)
-        assert member.client.get(prefix + b"abandoned") is None
+        assert not member.client.prefix(prefix + b"abandoned").kvs
     finally:
         leader.spawn()

@@ -47,6 +47,7 @@ final class GatewayCall: CallTransport {
         // Without the client, these would wait forever.
         responder.endsWithInput = route.method.waitsForOthers || route.method == .watch || route.method == .observe
         responder.onClose = { [self] in cancel() }
+        responder.onInputEnd = { [self] in inputEnded() }
         responder.onDrain = { [self] in call?.drain() }
         responder.onWritable = { [self] in call?.transportIsWritable() }
         receive(body, isWhole: true)
@@ -127,6 +128,11 @@ final class GatewayCall: CallTransport {
         call?.receive(framed: [0, 0, 0, 0, 0] + message, ends: ends)
     }
 
+    /// A client that has gone looks like one that has half-closed. But a half-close follows the request at once.
+    private func inputEnded() {
+        if let call, Instant.now - Instant(call.arrivedAt) > Duration.milliseconds(50) { call.abandonWrite() }
+    }
+
     private func cancel() {
         hasEnded = true
         call?.cancel()
@@ -191,6 +197,7 @@ final class GatewayCall: CallTransport {
         switch transport {
         case .http(let responder):
             responder.onClose = nil
+            responder.onInputEnd = nil
             responder.onDrain = nil
             responder.onWritable = nil
             if hasSent {

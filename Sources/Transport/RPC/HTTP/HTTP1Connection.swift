@@ -85,7 +85,10 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
         self.context = context
         loop.add(self)
         if loop.isDraining { isDraining = true }
-        input.inputEnded = { [unowned self] in closeIfAbandoned() }
+        input.inputEnded = { [unowned self] in
+            responder?.onInputEnd?()
+            closeIfAbandoned()
+        }
     }
 
     func handlerRemoved(context: ChannelHandlerContext) {

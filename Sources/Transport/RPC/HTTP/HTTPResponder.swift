@@ -36,6 +36,8 @@ package final class HTTPResponder: @unchecked Sendable {
     package var onDrain: (() -> Void)?
     /// Called when `isWritable` becomes true again.
     package var onWritable: (() -> Void)?
+    /// Called if the client closes its side meanwhile. It may have gone, or still wait for the response.
+    package var onInputEnd: (() -> Void)?
     /// Whether a half-close by the client cancels the response. Otherwise the response is still sent.
     package var endsWithInput = false
     /// Nil once the response has ended or the connection is gone. The connection refers to its responder until then.
@@ -119,6 +121,7 @@ package final class HTTPResponder: @unchecked Sendable {
         onClose?()
         onClose = nil
         onWritable = nil
+        onInputEnd = nil
         onDrain = nil
     }
 

@@ -65,6 +65,9 @@ extension ServerCall: FlushedConnection {
         closed()
     }
 
+    /// The client has probably given up. Its write is not sent any more, but the call stays open for a response.
+    package func abandonWrite() { endsAt.store(0, ordering: .relaxed) }
+
     /// The server drains.
     package func drain() { if isOpen { handler?.draining(self) } }
 
