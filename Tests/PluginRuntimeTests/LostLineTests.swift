@@ -105,7 +105,15 @@ import Testing
                 return { init = init, audit = hook.records }
                 """)
         let text = "[[plugin]]\nname = \"p\"\n\(binding)\n"
-        #expect(fixture.loadError(text + #"failure.audit = "closed""#).hasSuffix(result))
+        #expect(fixture.loadError(text + #"failure.audit = "closed""#).contains(result))
         #expect(fixture.loadError(text) == "loaded")
+    }
+
+    @Test func aRuleThatMatchesEverythingCanTurnAllRecordsOff() {
+        var reads = AuditLevels.Rule(.none)
+        reads.rpcs = RPCSet(.range)
+        #expect(AuditLevels(.keys, [.init(.none), .init(.keys)]).recordsNothing)
+        #expect(!AuditLevels(.keys, [reads]).recordsNothing)
+        #expect(!AuditLevels(.none, [reads, .init(.keys)]).recordsNothing)
     }
 }

@@ -18,6 +18,10 @@ package struct AuditLevels: Sendable {
 
         package init(_ level: Level) { self.level = level }
 
+        fileprivate var matchesEverything: Bool {
+            rpcs == .all && prefixes == nil && users == nil && roles == nil && isDenied == nil
+        }
+
         fileprivate func matches(_ record: AuditRecord) -> Bool {
             // A rule that keeps the values of writes out of the files must do the same for their dry runs.
             var kinds = record.request.kinds.union(record.request.triedKinds)
@@ -51,7 +55,10 @@ package struct AuditLevels: Sendable {
         self.rules = rules
     }
 
-    var recordsNothing: Bool { standard == .none && rules.allSatisfy { $0.level == .none } }
+    var recordsNothing: Bool {
+        // A rule that matches everything hides the later ones.
+        (rules.first { $0.level != .none || $0.matchesEverything }?.level ?? standard) == .none
+    }
 
     package func choose(_ record: AuditRecord) -> Choice {
         // Rules with prefixes that come before the first one without.

@@ -21,7 +21,8 @@ extension LoadedPlugin {
         }
         throw PluginError(
             location: binding.table["failure"]?.table?["audit"]?.location ?? binding.location,
-            message: "plugin.failure.audit: \"closed\" requires no record of \"\(id)\", because \(reason)")
+            message: "plugin.failure.audit: \"closed\" requires no record of \"\(id)\", because \(reason); "
+                + "correct that, or use \"open\"")
     }
 
     private var whyNoRecordIsRequired: String? {
