@@ -113,7 +113,7 @@ def find(program, name, seeds, only_mistakes, expected):
         [program, "--seeds", "1..%d" % seeds, "--stop"] + ["--only-mistakes"] * only_mistakes,
         stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace",
         env={VARIABLE: name, "SWIFT_BACKTRACE": "enable=no"})
-    reason = re.search(r"^.*Fatal error.*$|^seed \d+ FAILED.*$", run.stdout, re.M)
+    reason = re.search(r"^.*Fatal error.*$|^seed \d+ (FAILED|trapped).*$", run.stdout, re.M)
     seed = re.search(r"^seed (\d+) (?:FAILED|trapped)", run.stdout, re.M)
     found = bool(run.returncode != 0 and reason and re.search(expected, reason[0]))
     if found:

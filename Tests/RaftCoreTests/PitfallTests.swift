@@ -639,6 +639,21 @@ import Testing
         #expect(scenario[2].core.commitIndex == 3)
     }
 
+    @Test func aLeaderThatRepeatsItsTermAfterARollbackGetsNoAcknowledgementOfOtherEntries() throws {
+        var scenario = Scenario()
+        let trace = try scenario.play(
+            """
+            cluster voters=1,2,3
+            inject 1->2 term=3 append prev=1@1 commit=3 2@2=a 3@3=b
+            ready 2
+            persist 2
+            ready 2
+            inject 1->2 term=3 append prev=1@1 commit=1
+            ready 2
+            """)
+        #expect(trace.hasSuffix("send 2->1 term=3 Accepted match=1"))
+    }
+
     @Test func aMemberThatHasCompactedItsLogAcknowledgesOnlyWhatANewLeaderHasShown() throws {
         // A majority has lost the entries after 2, so 3 has another entry at that index, or soon will.
         var scenario = Scenario()

@@ -203,10 +203,11 @@ extension RaftCore {
     /// The index that this member acknowledges for a message about entries that it has already committed.
     ///
     /// After a majority has lost entries, a new leader may commit others in their place. So only the compared entries count,
-    /// unless the leader has committed as far as this member, or has itself created this member's last committed entry.
+    /// unless the leader has committed as far as this member, or has itself created the last of them. The term of a later entry
+    /// proves nothing: after such a loss, one member can lead the same term twice.
     func provenMatch(compared: LogIndex, leaderCommit: LogIndex) -> LogIndex {
-        let isProven = leaderCommit >= commitIndex || log.term(at: commitIndex) == term
-        return isProven ? commitIndex : min(compared, commitIndex)
+        let shown = min(compared, commitIndex)
+        return leaderCommit >= commitIndex || log.term(at: shown) == term ? commitIndex : shown
     }
 
     /// Appends the entries that the log lacks and replaces a conflicting suffix.
