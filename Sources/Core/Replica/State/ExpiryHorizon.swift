@@ -22,7 +22,8 @@ struct ExpiryHorizon {
     mutating func advance(to now: LeaseTime, _ raft: borrowing RaftCore) -> LeaseTime {
         if let (time, index) = awaited, raft.appliedIndex >= index {
             let waited = now.milliseconds(since: time)
-            if waited > Self.toleranceMilliseconds {
+            // A short pause must not end the recovery from a long one.
+            if waited > (now < pause.creditedUntil ? pause.milliseconds : Self.toleranceMilliseconds) {
                 pause = (waited, now.adding(milliseconds: min(waited, Self.maxRecoveryMilliseconds)))
             }
             settled = time
