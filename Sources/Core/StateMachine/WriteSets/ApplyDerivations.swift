@@ -19,3 +19,17 @@ extension StateMachine {
         if !broken.isEmpty || !lost.isEmpty { result.scriptEffects.append(.timerAdvanced) }
     }
 }
+
+extension Derivation {
+    /// The prefixes that its job has not claimed yet.
+    package func unclaimedPrefixes(in table: TimerTable) -> [[UInt8]] {
+        let claim = table[job]?.job?.derivation
+        return prefixes.filter { claim?.derives($0) != true }
+    }
+
+    /// A prefix that has keys which no job has derived, so that a run would delete the data of clients. The keys of
+    /// another job do not count, because its binding may only have changed its id.
+    package func occupiedPrefix(in table: TimerTable, keyCount: ([UInt8]) -> Int) -> [UInt8]? {
+        prefixes.first { prefix in !table.claims.contains { $0.derives(prefix) } && keyCount(prefix) > 0 }
+    }
+}
