@@ -277,7 +277,7 @@ private let newMembers: [(name: String, peerURLs: [String])] = [
             try wal.close()
             #expect(replay.metadata.memberID == id)
             #expect(replay.metadata.clusterID == all[0].outcome.clusterID)
-            #expect(replay.hardState == WALHardState(term: 1, vote: 0, commit: 1))
+            #expect(replay.hardState.term > 10_000 && replay.hardState.vote == 0 && replay.hardState.commit == 1)
         }
         #expect(hashes.count == 1)
         #expect(keyHashes.count == 1)
@@ -436,19 +436,20 @@ private let newMembers: [(name: String, peerURLs: [String])] = [
             (.normal, command("after")),
         ]
         do {
-            let (wal, _) = try WAL.open(
+            let (wal, replay) = try WAL.open(
                 disk: disk, directory: directory, configuration: configuration, replayFrom: 2
             ) { _ in }
-            try wal.append(WALHardState(term: 2, vote: 0, commit: 1))
+            let term = replay.hardState.term
+            try wal.append(WALHardState(term: term, vote: 0, commit: 1))
             for (number, (kind, payload)) in payloads.enumerated() {
                 try payload.withUnsafeBufferPointer { payload in
                     try wal.append(
                         WALEntry(
-                            index: UInt64(number + 2), term: 2, kind: kind.rawValue,
+                            index: UInt64(number + 2), term: term, kind: kind.rawValue,
                             payload: UnsafeRawBufferPointer(payload)))
                 }
             }
-            try wal.append(WALHardState(term: 2, vote: 0, commit: 4))
+            try wal.append(WALHardState(term: term, vote: 0, commit: 4))
             try wal.flush()
             try wal.close()
         }

@@ -520,8 +520,7 @@ import Testing
         #expect(scenario[4].core.confState == ConfState(voters: [1, 2, 3], learners: [4]))
         #expect(scenario[4].core.appliedIndex == scenario[4].core.commitIndex)
         #expect(scenario[4].disk.hardState.commit == scenario[4].disk.snapshotIndex)
-        // An older snapshot changes nothing. The response contains the commit index.
-        let commit = scenario[4].core.commitIndex
+        // An older snapshot changes nothing. The response acknowledges only what it has shown.
         scenario.with(4) {
             try? $0.step(
                 Message(
@@ -530,7 +529,7 @@ import Testing
                         .init(index: 3, term: 2, confState: ConfState(voters: [4])))))
         }
         let response = try scenario.play("ready 4")
-        #expect(response == "send 4->1 term=2 Accepted match=\(commit)")
+        #expect(response == "send 4->1 term=2 Accepted match=3")
     }
 
     @Test func p16_anOldSnapshotOfANewLeaderProvesNothingBeyondItself() throws {
