@@ -215,7 +215,8 @@ extension PluginBinding {
         binding.digest = nil
         binding.mode = .enforce
         binding.shadowOf = nil
-        for hook in PluginHook.mayOpen { binding.failure[hook] = .closed }
+        // A trial writes no audit records, so it must not require any.
+        for hook in PluginHook.mayOpen where hook != .audit { binding.failure[hook] = .closed }
         return binding
     }
 }
