@@ -35,7 +35,7 @@ def test_the_backup_needs_a_key_that_no_member_has(machines):
     assert "--identity" in machines.shell("moonraft backup verify copy/moonraft", check=False).stderr
     secrets = [path.read_bytes() for path in (machines.home / "production/private").iterdir()]
     copied = [path.read_bytes() for path in machines.root(1).glob("etc/**/*") if path.is_file()]
-    assert len(secrets) == 3 and copied and not set(secrets) & set(copied)
+    assert len(secrets) == 4 and copied and not set(secrets) & set(copied)
 
 
 def test_a_shared_file_names_the_archive_without_a_member(machines):

@@ -116,7 +116,7 @@ def test_required_audit_records_do_not_block_the_way_out_of_a_full_disk(tmp_path
 
         def repeat_until_rejected(call, *arguments):
             with refused("FAILED_PRECONDITION"):
-                for _ in range(5000):
+                for _ in range(20_000):
                     call(*arguments)
 
         with member.start().client() as client:
@@ -129,7 +129,9 @@ def test_required_audit_records_do_not_block_the_way_out_of_a_full_disk(tmp_path
             volume.fill()
             repeat_until_rejected(client.get, b"d/" + b"x" * 1000)
             assert size(reserve) == 4 * MIB
-            repeat_until_rejected(client.delete, b"absent" * 5000)
+            # Unlike deletes, these calls use no log, so only their records need space.
+            repeat_until_rejected(client.call, "Maintenance.Status")
+            repeat_until_rejected(client.delete, b"absent" * 100)
             assert size(reserve) >= 3 * MIB - MIB // 4
 
         with sign_in(member.address, "root") as client:
