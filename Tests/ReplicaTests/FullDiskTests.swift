@@ -63,6 +63,14 @@ struct FullDiskTests {
         #expect(try cluster.ticks(atMost: 5) { asked[1].wasApplied } != nil)
     }
 
+    @Test(arguments: [true, false]) func deletesDoNotOutrunTheReleaseOfTheLog(isFull: Bool) throws {
+        try set(isFull ? full : .ample, on: cluster.ids)
+        let body = ByteWriter.encode { $0.string(1, String(repeating: "x", count: DiskPressure.maxPacedBytes / 16)) }
+        let asked = try (0..<20).map { _ in try cluster.propose(Command.encode(kind: .deleteRange, body: body), by: 1) }
+        #expect(asked.count(where: \.wasApplied) == (isFull ? 16 : 20))
+        #expect(try cluster.ticks(atMost: 5) { asked.allSatisfy(\.wasApplied) } != nil)
+    }
+
     @Test func aFollowerDoesNotFillItsDiskWithALogThatItCannotApply() throws {
         try set(DiskRoom(bytes: 150_000), on: [2])
         for _ in 0..<5 { try cluster.propose(put(bytes: 40_000), by: 1) }

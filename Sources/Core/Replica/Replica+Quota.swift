@@ -10,23 +10,6 @@ import MoonraftRaftCore
 import MoonraftStateMachine
 
 extension Replica {
-    /// The leader's decision about a batch of commands.
-    struct SpaceDecision {
-        /// Positions in the batch of the commands that must not be appended now, ascending.
-        var postponed: [Int] = []
-        /// Whether those commands are rejected instead, because the disks are full.
-        var isDiskFull = false
-        /// The cost of the other commands. Charge it to `quotaLedger` once they are in the log.
-        var cost: Int64 = 0
-
-        /// The elements of the batch that may be appended.
-        func admitted<Element>(of batch: [Element]) -> [Element] {
-            if postponed.isEmpty { return batch }
-            let skipped = Set(postponed)
-            return batch.indices.filter { !skipped.contains($0) }.map { batch[$0] }
-        }
-    }
-
     /// Decides which commands the leader may append now. Appends the alarm if the database or the key index is full.
     func findSpace(for entries: some Sequence<[UInt8]>, now: Instant) -> SpaceDecision {
         var decision = SpaceDecision(isDiskFull: backend.disk.rejectsWrites)
@@ -43,6 +26,12 @@ extension Replica {
         var isBehindAlarm = machine.hasNoSpaceAlarm
         for (position, entry) in entries.enumerated() {
             let cost = QuotaCost.entry(entry, store: machine.store)
+            if cost == 0, !backend.disk.claimLog(bytes: entry.count) {
+                // A delete is never rejected for a full disk. Puts of this batch get their error at the next attempt.
+                decision.isDiskFull = false
+                decision.postponed.append(position)
+                continue
+            }
             let verdict = isBehindAlarm ? .fits : budget.claim(cost)
             if verdict == .full {
                 let alarm = Command.alarm(.activate, member: raft.id, type: .noSpace, origin: .core)

@@ -103,6 +103,21 @@ def test_a_database_that_fills_its_disk_loses_nothing_and_takes_writes_after_a_c
     member.stop()
 
 
+def test_deletes_that_free_nothing_do_not_spend_the_reserve_of_the_log(tmp_path, mount):
+    member = Server(tmp_path)
+    volume = mount(member, 40)
+    with member.start().client() as client:
+        for number in range(10):
+            client.put(b"d/%d" % number, os.urandom(MIB // 2))
+        volume.fill()
+        with ThreadPoolExecutor(8) as pool:
+            list(pool.map(client.delete, [b"absent" * 5000] * 800))
+        client.compact(client.delete(b"d/", b"d0").header.revision, physical=True)
+        client.call("Maintenance.Defragment")
+        until(lambda: client.put(b"again"))
+    member.stop()
+
+
 @pytest.mark.parametrize("has_outbox", [False, True], ids=["file", "outbox"])
 def test_required_audit_records_do_not_block_the_way_out_of_a_full_disk(tmp_path, mount, has_outbox):
     with Webhook() as hook:

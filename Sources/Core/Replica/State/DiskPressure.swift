@@ -9,6 +9,10 @@ import MoonraftStorage
 struct DiskPressure {
     /// A follower always takes an append of this size. Elections and deletes need no more.
     static let smallAppendBytes = 16 << 10
+    /// With less room, the leader paces the commands that need no space in the database.
+    private static let pacingRoomBytes: Int64 = 256 << 20
+    /// What those commands may add to the log in one round of pacing. Several rounds fit into the smallest segment.
+    static let maxPacedBytes = 512 << 10
 
     private(set) var room = DiskRoom.ample
     /// Whether every quorum needs a member whose disk is full.
@@ -17,6 +21,9 @@ struct DiskPressure {
     private var releasable: WALSnapshot?
     /// The leader's commit index in the last append that was dropped.
     private(set) var missedCommit: LogIndex = 0
+    private var backendIndex: LogIndex = 0
+    /// The current round of pacing: the end of the log when it began, and the bytes that it has admitted.
+    private var round: (start: LogIndex, bytes: Int) = (0, 0)
 
     /// Whether writes could go on under another leader.
     var shouldHandOver: Bool { room.isFull && !rejectsWrites }
@@ -26,7 +33,21 @@ struct DiskPressure {
         exchange(&room, with: next).isFull == next.isFull ? [] : [next.isFull ? .diskFull : .diskHasRoom]
     }
 
-    mutating func committed(_ applied: WALSnapshot) { releasable = applied }
+    mutating func committed(_ applied: WALSnapshot) {
+        releasable = applied
+        backendIndex = applied.index
+    }
+
+    /// Whether the leader may now append a command that needs no space in the database, such as a delete.
+    ///
+    /// A full disk accepts these commands, but they still fill the log. If they outran its release, the log would wait for
+    /// space that only it can free.
+    mutating func claimLog(bytes: Int) -> Bool {
+        guard rejectsWrites || room.bytes < Self.pacingRoomBytes else { return true }
+        guard round.bytes < Self.maxPacedBytes else { return false }
+        round.bytes += bytes + BackendSchedule.logBytesPerEntry
+        return true
+    }
 
     /// Gives up the log before the last commit if the disk needs its space. The log in memory still serves followers.
     mutating func takeRelease() -> LogRelease? {
@@ -49,8 +70,9 @@ struct DiskPressure {
         return true
     }
 
-    /// Decides again whether the cluster rejects writes.
+    /// Decides again whether the cluster rejects writes. Begins a round of pacing if the backend has the rounds before the last.
     mutating func review(_ raft: RaftCore, _ participation: Participation, _ liveness: PeerLiveness) {
+        if backendIndex >= min(round.start, raft.lastIndex) { round = (raft.lastIndex, 0) }
         let voters = raft.confState.voters
         let connected = voters.filter { $0 == raft.id || liveness.isConnected($0) }
         let withRoom = connected.filter {

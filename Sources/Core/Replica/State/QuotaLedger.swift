@@ -35,6 +35,23 @@ struct QuotaLedger {
     }
 }
 
+/// The leader's decision about a batch of commands.
+struct SpaceDecision {
+    /// Positions in the batch of the commands that must not be appended now, ascending.
+    var postponed: [Int] = []
+    /// Whether those commands are rejected instead, because the disks are full.
+    var isDiskFull = false
+    /// The cost of the other commands. Charge it to `quotaLedger` once they are in the log.
+    var cost: Int64 = 0
+
+    /// The elements of the batch that may be appended.
+    func admitted<Element>(of batch: [Element]) -> [Element] {
+        if postponed.isEmpty { return batch }
+        let skipped = Set(postponed)
+        return batch.indices.filter { !skipped.contains($0) }.map { batch[$0] }
+    }
+}
+
 /// The space that a leader has for further writes.
 struct QuotaBudget {
     enum Verdict {
