@@ -49,8 +49,10 @@ def read_bugs():
     seeds, edits = {}, []
     for name, text in BUG.findall((ROOT / "Tests/planted-bugs.md").read_text()):
         number, expected = SEEDS.search(text), EXPECTED.search(text)
+        if not expected:
+            sys.exit("Tests/planted-bugs.md: %s must name its expected failure" % name)
         tried = (int(number[1]), bool(number[2])) if number else (USUAL_SEEDS, False)
-        seeds[name] = (*tried, expected[1] if expected else "")
+        seeds[name] = (*tried, expected[1])
         for path, lines in EDIT.findall(text):
             lines = lines.splitlines(keepends=True)
             old = "".join(line[1:] for line in lines if line[0] != "+")
