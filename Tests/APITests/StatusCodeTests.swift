@@ -25,6 +25,7 @@ import Testing
                 .userExists, .userNotFound, .roleExists, .roleNotFound, .roleNotGranted, .permissionNotGranted,
                 .authNotEnabled, .preconditionNotMet, .notImporting, .notEmpty, .importGap, .importTakenOver,
                 .importOver, .pluginPackageMissing, .pluginSetOutdated, .pluginActivationUnderWay, .settingsOutdated,
+                .recordOutdated,
                 .leaseIsShared,
             ],
             .aborted: [.conflict, .timerStepTaken],

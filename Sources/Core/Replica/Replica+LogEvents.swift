@@ -15,7 +15,8 @@ extension Replica {
     ) {
         switch effect {
         case .none, .leaseGranted, .leaseRevoked, .leasesCheckpointed, .clusterVersionChanged,
-            .membershipChanged, .authenticated, .pluginsStored, .settingsChanged, .pluginLogin, .imported,
+            .membershipChanged, .authenticated, .pluginsStored, .settingsChanged, .recordChanged, .pluginLogin,
+            .imported,
             .usersImported, .importEnded, .featureLevelUnsupported:
             break
         case .featureLevelRaised:

@@ -85,6 +85,7 @@ package enum ApplyEffect: Equatable, Sendable {
     case membershipChanged([MembershipChange])
     case clusterVersionChanged(String)
     case settingsChanged
+    case recordChanged
     /// Users or roles have changed, or authentication was enabled or disabled.
     indirect case authChanged(AuthChange)
     /// The cluster's packages or sets of plugins, or the responses of members to an activation.

@@ -35,6 +35,7 @@
 //   35        PluginLogin
 //   36        Concede
 //   37        SettingsVersion
+//   38        NamedRecord
 //
 // An entry without bytes changes nothing. Requests are stored as the client sent them, after plugins have changed
 // them. Applying therefore decodes them in place and copies only what it keeps. An invalid entry results in an error,
@@ -98,6 +99,7 @@ package enum Command {
         case pluginLogin = 35
         case concede = 36
         case settings = 37
+        case record = 38
 
         /// The level that the cluster must have before this command enters its log.
         package var featureLevel: FeatureLevel {
@@ -108,7 +110,7 @@ package enum Command {
                 .authenticate, .pluginChunk, .pluginSet, .pluginActivate, .pluginVote, .pluginConclude, .importData:
                 .version05
             case .beginHistory, .raiseFeatureLevel, .pluginLogin: .version06
-            case .concede, .settings: .version07
+            case .concede, .settings, .record: .version07
             }
         }
     }

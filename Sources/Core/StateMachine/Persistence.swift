@@ -117,6 +117,7 @@ extension StateMachine {
             persistence.frozenTimers = timers
         }
         changes += settings.changes(since: exchange(&persistence.frozenSettings, with: settings))
+        changes += namedRecords.changes(since: exchange(&persistence.frozenRecords, with: namedRecords))
         var write = lastWrite.proto
         write.appliedIndex = appliedIndex
         changes.append(meta(StateKey.lastWrite, write.encoded))

@@ -12,6 +12,7 @@ struct PersistenceState {
     var frozenPlugins = PluginState()
     var frozenTimers = TimerTable()
     var frozenSettings = SettingsHistory()
+    var frozenRecords = NamedRecords()
     var deletedRevisions: [Revision] = []
     var frozenIndex: UInt64 = 0
     var frozenConfState: [UInt8] = []

@@ -13,6 +13,7 @@
 //   meta             import                           24 bytes (Import/ImportState.swift); only during an import
 //   meta             timers                           WriteSets/TimerState.swift; absent until a timer has run
 //   meta             settings                         SettingsHistory.swift; absent until settings are applied
+//   meta             records                          NamedRecords.swift; absent until one is written
 //   meta             history                          Lineage/Lineage.swift; absent in data from before 0.6
 //   meta             lastWrite                        Lineage/ClientWrite.swift; absent in data from before 0.7
 //   meta             termStarts                       Lineage/TermStarts.swift
@@ -69,6 +70,7 @@ package enum StateKey {
     package static let featureLevel = "newestCommand"
     package static let timers = "timers"
     package static let settings = "settings"
+    package static let records = "records"
     /// The state of a migration from etcd.
     package static let importing = "import"
     package static let importedFrom = "importedFrom"

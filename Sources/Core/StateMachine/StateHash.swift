@@ -51,6 +51,7 @@ extension StateMachine {
         writer.data(19, lineage.encoded)
         writer.data(20, times.encoded)
         writer.data(21, settings.encoded)
+        writer.data(22, namedRecords.encoded)
         return Self.fold(writer.bytes)
     }
 

@@ -30,6 +30,7 @@ extension StateMachine {
         plugins = PluginState()
         timers = TimerTable()
         settings = SettingsHistory()
+        namedRecords = NamedRecords()
         featureLevel = .oldest
         appliedIndex = 0
         appliedTerm = 0
@@ -87,6 +88,10 @@ extension StateMachine {
                 guard let history = try? SettingsHistory(value) else { return false }
                 settings = history
                 persistence.frozenSettings = history
+            case StateKey.records:
+                guard let stored = try? NamedRecords(value) else { return false }
+                namedRecords = stored
+                persistence.frozenRecords = stored
             case StateKey.times:
                 guard let table = try? RevisionTimes(value) else { return false }
                 times = table

@@ -315,6 +315,7 @@ final class ReplicaDriver {
         publishPlugins()
         publishTimers()
         parts.status.replicated.publish(replica.machine.settings)
+        parts.status.replicated.publish(replica.machine.namedRecords)
         events.append(.auth(revision: replica.machine.auth.revision))
     }
 
@@ -369,6 +370,7 @@ final class ReplicaDriver {
             isAuthOutdated = true
         case .pluginsStored, .pluginsProposed, .pluginsDecided: arePluginsOutdated = true
         case .settingsChanged: parts.status.replicated.publish(replica.machine.settings)
+        case .recordChanged: parts.status.replicated.publish(replica.machine.namedRecords)
         case .pluginLogin(let login): parts.logins.add(login)
         case .authenticated(let user, let token): parts.tokens.add(token, user: user)
         case .memberUpdated(let id):

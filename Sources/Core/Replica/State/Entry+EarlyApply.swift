@@ -12,7 +12,7 @@ extension Entry {
             .pluginChunk, .pluginSet, nil:
             true
         case .memberUpdate, .memberURLs, .pluginActivate, .pluginVote, .pluginConclude, .importData, .beginHistory,
-            .raiseFeatureLevel, .concede, .settings:
+            .raiseFeatureLevel, .concede, .settings, .record:
             false
         }
     }

@@ -12,6 +12,8 @@ package struct ReplicatedState: ~Copyable, Sendable {
     package let settings = Mutex(SettingsHistory())
     /// Gets the current version in the turn that has changed it. It must not block.
     package let settingsHandler = Callback<SettingsVersion>()
+    /// The named records, just as new.
+    package let records = Mutex(NamedRecords())
     /// When the revisions were written, just as new.
     package let times = Mutex(RevisionTimes())
     /// `AuthState.activeRevision` of the users and roles in `auth`; 0 while authentication is off.
@@ -31,6 +33,7 @@ package struct ReplicatedState: ~Copyable, Sendable {
         plugins.withLock { $0 = machine.plugins }
         timers.withLock { $0 = machine.timers }
         publish(machine.settings)
+        publish(machine.namedRecords)
     }
 
     func publish(_ auth: AuthState) {
@@ -42,6 +45,8 @@ package struct ReplicatedState: ~Copyable, Sendable {
         settings.withLock { $0 = history }
         settingsHandler(history.current)
     }
+
+    func publish(_ named: NamedRecords) { records.withLock { $0 = named } }
 
     func publish(_ level: FeatureLevel) { featureLevelNumber.store(level.rawValue, ordering: .relaxed) }
 }
