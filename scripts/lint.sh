@@ -37,6 +37,9 @@ scripts/check-structure.py || status=1
 # Sizes, thread ownership, hand-written protobuf and names.
 scripts/check-rules.py || status=1
 
+# Declarations that nothing uses.
+scripts/check-unused.py || status=1
+
 # Each state of a member and each reason of an error has a row in the list of guards.
 scripts/check-availability.py || status=1
 

@@ -30,7 +30,7 @@ import Testing
                 "failed   -  range a..b  away"
             ),
             (
-                #""rpc":"lease_grant","lease":255,"allowed":false,"code":7"#,
+                #""rpc":"lease_grant","lease":"00000000000000ff","allowed":false,"code":7"#,
                 "refused  -  lease_grant lease 00000000000000ff"
             ),
             (

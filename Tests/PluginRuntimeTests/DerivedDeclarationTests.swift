@@ -102,10 +102,10 @@ struct DerivedDeclarationTests {
         #expect(fixture.loadError(both).contains(#"cycle: "a" writes below "/a/", which "b" follows; "b" writes"#))
     }
 
-    @Test func anotherCycleLoadsButItsPushNeedsOrders() throws {
+    @Test func anotherCycleNeedsOrders() throws {
         let first = try writing("a", "/a/", on: "/b/", priority: 2)
         let second = try writing("b", "/b/", on: "/a/", priority: 1)
-        #expect(try order(first, second) == ["b", "a"])
+        #expect(fixture.loadError(first + second).contains("has a cycle"))
         #expect(errorText { try push(first + second) }.contains("has a cycle"))
         #expect(try push(first + "order = 1\n" + second + "order = 2\n").count == 1)
     }

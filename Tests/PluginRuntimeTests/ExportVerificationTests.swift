@@ -89,12 +89,9 @@ import Testing
         }
     }
 
-    @Test func aForwardedChainContinuesTheNumbersOfVersion06AndSurvivesARestart() throws {
+    @Test func aForwardedChainSurvivesARestart() throws {
         fixture.environment.keepsState = true
-        try fixture.write("sinks/.sequence-p+stdout", "00000000000000000041\n")
         let chains = try verify(lines(puts(1)) + lines(puts(1))).chains
-        #expect(chains.map { $0.firstSequence...$0.lastSequence } == [42...43])
-        #expect(
-            try String(contentsOfFile: fixture.root + "/sinks/.sequence-p+stdout", encoding: .utf8).hasSuffix("043\n"))
+        #expect(chains.map { $0.firstSequence...$0.lastSequence } == [1...2])
     }
 }

@@ -45,7 +45,6 @@ import Testing
         #expect(try numbers(".1") == [1] && numbers() == [2])
     }
 
-    /// Version 0.6 has not stored the end of the chain.
     @Test(arguments: ["a/x.1", ".chain-a+x.last"])
     func theChainContinuesAfterARestartWithout(file: String) throws {
         try write(to: open())

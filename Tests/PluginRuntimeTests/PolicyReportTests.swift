@@ -69,7 +69,7 @@ import Testing
             RecordedRequest(audit: try JSONValue.parse(Array(text.utf8)), place: "")
         }
         let text = """
-            {"rpc":"lease_grant","name":"n","lease":2,"ttl":3,"at_revision":4,"revision":5,"peer":"h:1",
+            {"rpc":"lease_grant","name":"n","lease":"2","ttl":3,"at_revision":4,"revision":5,"peer":"h:1",
              "source":"core","allowed":true}
             """
         let found = try #require(try read(text))

@@ -84,7 +84,7 @@ import Testing
     func aDeadLetterGivesItsRecordBackByteForByte(record: String) {
         let letter = DeadLetter(record: Array(record.utf8), time: "now", reason: "a\n\"dead_letter\":{\"time\":")
         #expect(DeadLetter(line: letter.line) == letter && !letter.line.contains(0x0A))
-        #expect(DeadLetter(line: letter.record) == DeadLetter(record: letter.record), "as release 0.6 wrote it")
+        #expect(DeadLetter(line: letter.record) == DeadLetter(record: letter.record), "without a time and a reason")
     }
 
     @Test(arguments: [(#"{"a":1}"#, 2), (#"{"a":"#, 1)] as [(String, UInt64)])

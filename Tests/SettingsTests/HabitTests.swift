@@ -58,43 +58,18 @@ import Testing
         #expect(try read("backup.folder = \"s3://b/p\"").configuration.backup.directory == "s3://b/p")
     }
 
-    @Test func aFileInTheWorkingDirectoryIsUsedWithAWarningUntilThereIsOneBesideTheFile() throws {
-        let text = "auth.users-file = \"\(folder)\""
+    @Test func aFileInTheWorkingDirectoryIsNeverUsed() throws {
         try make(folder)
-        #expect(try read(text).configuration.auth.usersFile == folder)
-        #expect(try read(text).warnings.joined().contains("is taken from the working directory"))
-        try make(beside)
-        #expect(try read(text).configuration.auth.usersFile == beside)
-        #expect(try read(text).warnings.joined().contains("not the one in the working directory"))
-    }
-
-    @Test func aSocketStaysInTheOnlyPlaceWhereItCanBeCreated() throws {
-        try make(folder)
-        #expect(try read("clients.admin-socket = \"\(folder)/s\"").configuration.clients.adminSocket == folder + "/s")
-    }
-
-    @Test func aMemberKeepsItsDataInTheWorkingDirectoryEvenIfAnEmptyDirectoryIsBesideTheFile() throws {
-        try makeData(in: folder)
-        #expect(try read(dataFile).configuration.member.dataDirectory == folder)
-        try make(beside)
-        #expect(try read(dataFile).configuration.member.dataDirectory == folder)
-    }
-
-    @Test func aMemberKeepsItsDataBesideTheFileEvenIfAnEmptyDirectoryIsInTheWorkingDirectory() throws {
-        try makeData(in: beside)
-        #expect(try read(dataFile).warnings.isEmpty)
-        try make(folder)
+        #expect(try read("auth.users-file = \"\(folder)\"").configuration.auth.usersFile == beside)
         #expect(try read(dataFile).configuration.member.dataDirectory == beside)
     }
 
-    @Test func dataInBothPlacesIsAnErrorUnlessItIsTheSame() throws {
-        try makeData(in: beside)
-        try FileManager.default.createSymbolicLink(atPath: folder, withDestinationPath: beside)
-        #expect(try read(dataFile).warnings.isEmpty)
-        try FileManager.default.removeItem(atPath: folder)
+    @Test func aMemberDoesNotStartEmptyIfItsPathHasDataOnlyInTheWorkingDirectory() throws {
         try makeData(in: folder)
         let error = #expect(throws: ConfigurationError.self) { try read(dataFile) }
-        #expect(error?.message.contains("has data both") == true)
+        #expect(error?.message.contains("write the absolute path") == true)
+        try makeData(in: beside)
+        #expect(try read(dataFile).configuration.member.dataDirectory == beside)
     }
 }
 

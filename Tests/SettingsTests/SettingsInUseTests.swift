@@ -210,11 +210,4 @@ private func member(_ file: String = "", others: [String] = [], applied: String 
         #expect(try warnings("--max-txn-ops=9").map { $0.contains("belongs to the cluster") } == [true])
         #expect(try warnings("--log-level=debug").isEmpty)
     }
-
-    @Test(arguments: Setting.retiredKeys.sorted()) func aRetiredSettingLoadsWithAWarning(key: String) throws {
-        let variable = Setting.environmentName(prefix: "MOONRAFT", key)
-        for loaded in try [load("\(key) = 1"), load("", ["--\(key)", "1"]), load("", environment: [variable: "1"])] {
-            #expect(loaded.warnings.map { $0.hasSuffix(Setting.retirementWarning) } == [true])
-        }
-    }
 }

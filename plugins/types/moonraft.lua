@@ -188,7 +188,7 @@ function json.array(t) end
 ---@return boolean
 function json.is_array(value) end
 
----Deprecated: use JSON Schema. A function that returns the error in a JSON document, or nil; path of a field = its type.
+---A function that returns the error in a JSON document, or nil; path of a field = its type.
 ---@param fields table<string, string>
 ---@param closed? boolean
 ---@return fun(text: string): string?

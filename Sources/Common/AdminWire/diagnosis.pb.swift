@@ -386,7 +386,7 @@ package nonisolated struct Moonraftpb_MemberDiagnosis: @unchecked Sendable {
     set {_uniqueStorage()._links = newValue}
   }
 
-  /// By subject, such as "The file of users". Empty for release 0.6, and among the `members` of a response.
+  /// By subject, such as "The file of users". Empty among the `members` of a response.
   package var fingerprints: Dictionary<String,Moonraftpb_Fingerprint> {
     get {_storage._fingerprints}
     set {_uniqueStorage()._fingerprints = newValue}

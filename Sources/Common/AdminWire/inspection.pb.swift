@@ -765,7 +765,7 @@ package nonisolated struct Moonraftpb_DeadLetter: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// RFC 3339. Release 0.6 has kept neither the time nor the reason.
+  /// RFC 3339.
   package var time: String = String()
 
   package var reason: String = String()

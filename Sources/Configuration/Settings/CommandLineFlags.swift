@@ -89,9 +89,6 @@ package struct CommandLineFlags: Sendable {
             wantsHelp = true
         case "version":
             wantsVersion = try Self.truth(spelling, inline)
-        case _ where Setting.retiredKeys.contains(name):
-            _ = try Self.argument(spelling, inline, &rest)
-            remarks.append(EtcdFlags.Notice(.warning, "this \(Setting.retirementWarning)", source: spelling))
         default:
             guard let setting = Self.settings[name] else {
                 return try readEtcdFlag(name: name, spelling: spelling, inline: inline, rest: &rest)

@@ -92,7 +92,7 @@ package struct LoadedConfiguration: Sendable {
             set(occurrence.setting, occurrence.value, .flag(occurrence.spelling))
         }
         try resolve(names)
-        pathPrefix = file.flatMap { RelativePath(".", in: $0) }.map { String($0.fromFile.dropLast()) } ?? ""
+        pathPrefix = file.map(directoryPrefix(of:)) ?? ""
         quotaBytesAtStart = configuration.storage.quotaBytes
     }
 
@@ -279,10 +279,6 @@ package struct LoadedConfiguration: Sendable {
                 clusterMembers = try ClusterMember.list(value)
                 continue
             }
-            if Setting.retiredKeys.contains("\(section).\(name)") {
-                warnings.append("\(value.location): \(section).\(name) \(Setting.retirementWarning)")
-                continue
-            }
             guard let setting = Self.settingsByKey["\(section).\(name)"] else {
                 throw Self.unknownKey("\(section).\(name)", table.keyLocation(name))
             }
@@ -309,9 +305,7 @@ package struct LoadedConfiguration: Sendable {
     mutating func resolvePaths() throws(ConfigurationError) {
         var locations: [String: TOMLLocation] = [:]
         for case (let key, .file(let location)) in origins where location.file == file { locations[key] = location }
-        var resolver = PathResolver()
-        try resolver.resolve(&configuration, locations)
-        warnings += resolver.warnings
+        try PathResolver.resolve(&configuration, locations)
     }
 
     private static func bindings(_ value: TOMLValue) throws(ConfigurationError) -> [TOMLTable] {
@@ -390,8 +384,6 @@ package struct LoadedConfiguration: Sendable {
         for (name, text) in unknownVariables.sorted(by: { $0.key < $1.key }) {
             if let flag = EtcdFlags.flag(ofVariable: name) {
                 remark(try EtcdFlags.remarks(on: flag, text, givenAs: name))
-            } else if Setting.retiredKeys.contains(where: { Setting.environmentName(prefix: "MOONRAFT", $0) == name }) {
-                warnings.append("\(name) \(Setting.retirementWarning)")
             } else {
                 warnings.append("unrecognized environment variable \(name)")
             }

@@ -21,12 +21,4 @@ extension Setting {
             }
         return "Belongs to \(scope == .member ? "a member" : "the cluster"), and \(change)."
     }
-
-    /// Former settings whose values are constants now. Files, flags and variables may still have them.
-    static let retiredKeys: Set<String> = [
-        "limits.pending-proposals", "limits.range-chunk-keys", "limits.replica-mailbox", "peers.plugin-mismatch",
-        "peers.queue-bytes", "peers.queue-messages", "watch.stream-buffer",
-    ]
-
-    static let retirementWarning = "is no longer a setting and has no effect; remove it"
 }

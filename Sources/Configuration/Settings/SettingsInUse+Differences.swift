@@ -28,7 +28,7 @@ package struct ProposedSettings: Sendable {
 
     /// - Throws: for an unknown key, a wrong value, or a secret.
     package init(_ values: [(key: String, text: String, location: String)]) throws(ConfigurationError) {
-        for (key, text, location) in values where !Setting.retiredKeys.contains(key) {
+        for (key, text, location) in values {
             do { try add(key, text) } catch { throw ConfigurationError(message: "\(location): \(error.message)") }
         }
         let pair = NodeConfiguration.Compaction.automaticKeys

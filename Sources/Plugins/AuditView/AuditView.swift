@@ -102,10 +102,7 @@ package struct AuditView {
     private static func subject(_ record: JSONValue) -> String {
         var text = record["rpc"]?.string ?? ""
         if let name = record["name"]?.string { text += " " + shown(name) }
-        // Files of earlier versions have numbers.
-        if let lease = record["lease"]?.string ?? record["lease"]?.integer.map(LeaseText.encode) {
-            text += " lease " + shown(lease)
-        }
+        if let lease = record["lease"]?.string { text += " lease " + shown(lease) }
         return text
     }
 

@@ -8,8 +8,6 @@ package final class SinkSequence {
     private var chain: HashChain
     private let named = TextBuffer()
     private var headFile: ChainHeadFile?
-    /// Version 0.6 keeps only the number, in a file of its own. It is written at the end, for a rollback.
-    private var numberFile: AtomicFile?
     private var saved: UInt64 = 0
 
     /// What ``add(_:to:)`` adds to a line, at most.
@@ -30,22 +28,8 @@ package final class SinkSequence {
         let name = "\(options.owner)+\(options.path)"
         let headFile = try ChainHeadFile(AtomicFile(directory: directory, name: ".sent-\(name)"))
         chain.resume(after: headFile.head)
-        let numberFile = AtomicFile(directory: directory, name: ".sequence-\(name)")
-        if let text = try numberFile.read(maximum: 64) {
-            guard let number = UInt64(text.dropLast()), number < 1 << 62 else {
-                throw SinkError("\(numberFile.path): not a sequence number; remove the file")
-            }
-            if number > chain.sequence { chain.resume(after: HashChain.Head(sequence: number)) }
-            self.numberFile = numberFile
-        }
         self.headFile = headFile
         saved = chain.sequence
-    }
-
-    package func close() {
-        let text = TextBuffer()
-        text.add(padded: Int64(clamping: chain.sequence), ChainHeadFile.digits)
-        try? numberFile?.replace(String(decoding: text.bytes(), as: UTF8.self) + "\n")
     }
 
     /// Adds a JSON object with at least one field to `out`, with the next number and the chain fields at its end.

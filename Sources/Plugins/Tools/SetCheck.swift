@@ -42,20 +42,7 @@ package enum SetCheck {
                 try check(shadow: shadow, of: original)
             }
         }
-        return try warnings.withLock { $0 } + checkCycles(set)
-    }
-
-    /// Members still load a set with a cycle, because earlier releases did. A new set may only have one in which every
-    /// binding has an order. Returns the warnings about it.
-    private static func checkCycles(_ set: PluginSet) throws(Problem) -> [String] {
-        let order = MutationOrder(set.chain(.admitMutate).map { set.plugins[$0] })
-        if let cycle = order.cycles.first(where: { $0.plugins.contains { $0.binding.order == nil } }) {
-            throw Problem(
-                message: cycle.description,
-                advice: "Narrow their writes or match.prefixes. "
-                    + "If one of them need not see the writes of the others, give each of these bindings an order.")
-        }
-        return order.warnings
+        return warnings.withLock { $0 } + MutationOrder(set.chain(.admitMutate).map { set.plugins[$0] }).warnings
     }
 
     /// The operator never sees the merged text of the set, so this names the binding instead of a line.

@@ -27,8 +27,6 @@ struct EventQueue<Event> {
     private var slots = Heap<Slot>()
     private var scheduled: UInt64 = 0
 
-    var count: Int { slots.count }
-
     mutating func schedule(_ event: Event, at time: Nanoseconds) {
         scheduled += 1
         slots.insert(Slot(time: time, order: scheduled, event: event))

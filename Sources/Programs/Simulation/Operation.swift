@@ -50,8 +50,6 @@ struct Operation {
 }
 
 extension Operation.Kind {
-    var isWrite: Bool { name.isUppercase }
-
     /// A name for the trace. Operations that go through the log are in capitals.
     var name: String {
         switch self {
@@ -148,10 +146,6 @@ extension Operation.Kind {
         }
         return writer.bytes
     }
-}
-
-extension String {
-    fileprivate var isUppercase: Bool { utf8.allSatisfy { $0 < UInt8(ascii: "a") } }
 }
 
 /// The operation's number at the end of an entry.

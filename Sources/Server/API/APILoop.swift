@@ -44,7 +44,7 @@ final class APILoop {
         longReads = LongReads(context, rangeThread)
         kv = KVService(path, longReads)
         lease = LeaseService(context)
-        maintenance = MaintenanceService(context, gate)
+        maintenance = MaintenanceService(context)
         cluster = ClusterService(context)
         auth = AuthService(path, passwords)
         election = ElectionService(queues)

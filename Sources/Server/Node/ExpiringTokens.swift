@@ -43,8 +43,6 @@ package struct ExpiringTokens<Value: Sendable>: Sendable {
         entries[token] = Entry(value: value, expires: now + lifetime)
     }
 
-    package mutating func remove(_ token: [UInt8]) { entries[token] = nil }
-
     package mutating func removeAll(where isRemoved: (Value) -> Bool = { _ in true }) {
         entries = entries.filter { !isRemoved($0.value.value) }
     }

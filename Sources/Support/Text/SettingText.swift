@@ -19,7 +19,7 @@ package enum SettingText {
         ("ms", 1_000_000), ("us", 1_000), ("µs", 1_000), ("μs", 1_000), ("ns", 1),
     ]
 
-    /// These are read but never printed, because neither Go nor earlier releases know them.
+    /// These are read but never printed, because Go does not know them.
     private static let longDurationUnits: [(name: String, nanoseconds: Int64)] = [
         ("w", 604_800_000_000_000), ("d", 86_400_000_000_000),
     ]

@@ -10,9 +10,6 @@ extension [UInt8] {
 }
 
 extension ctls_bytes {
-    /// Invalid UTF-8 is repaired, so this must not be used for identities; see ``exactText``.
-    var text: String { String(decoding: UnsafeRawBufferPointer(start: start, count: count), as: UTF8.self) }
-
     /// The text if the bytes are valid UTF-8.
     var exactText: String? {
         guard start != nil else { return nil }

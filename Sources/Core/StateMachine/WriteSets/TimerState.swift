@@ -103,8 +103,6 @@ package struct TimerTable: Equatable, Sendable, ProtobufRepresentable {
 
     package subscript(timer: String) -> TimerState? { states[timer] }
 
-    var isEmpty: Bool { states.isEmpty && missed.isEmpty }
-
     /// Whether a step directly follows the state of its timer.
     func admits(_ step: TimerStep) -> Bool {
         let last = states[step.timer]

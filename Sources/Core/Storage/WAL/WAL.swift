@@ -90,8 +90,6 @@ package final class WAL {
     package var lastIndex: UInt64 { state.lastIndex }
     package var lastTerm: UInt64 { state.lastTerm }
     package var snapshot: WALSnapshot { state.snapshot }
-    /// Encoded bytes that the next `flush` will write.
-    package var pendingBytes: Int { encoder.count }
     package var segmentCount: Int { segments.count }
     /// The lowest index that the segments on disk may contain.
     package var firstIndex: UInt64 { segments[0].firstIndex }

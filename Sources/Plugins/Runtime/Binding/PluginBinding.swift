@@ -42,7 +42,7 @@ package struct PluginBinding: Sendable {
         guard PluginName.isValid(name) else { throw reader.error("name", PluginName.rule) }
         id = try reader.string("id") ?? name
         guard PluginName.isValid(id) else { throw reader.error("id", PluginName.rule) }
-        path = try reader.string("path").map { RelativePath($0, in: table.location.file)?.resolved ?? $0 }
+        path = try reader.string("path").map { resolvePath($0, relativeTo: table.location.file) }
         digest = try reader.string("digest")
         if let digest {
             let hex = digest.dropFirst(7).utf8

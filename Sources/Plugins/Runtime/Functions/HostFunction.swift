@@ -85,7 +85,7 @@ extension HostFunction {
             Definition(
                 "json", "shape", .everything, [.init("fields", "table<string, string>"), .init("closed?", "boolean")],
                 returns: ["fun(text: string): string?"], native: true,
-                "Deprecated: use JSON Schema. A function that returns the error in a JSON document, or nil; path of a field = its type."
+                "A function that returns the error in a JSON document, or nil; path of a field = its type."
             )
         case .jsonSchema:
             Definition(

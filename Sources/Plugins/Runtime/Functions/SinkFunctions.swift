@@ -46,7 +46,6 @@ package final class SinkFunctions {
     func close() {
         for opened in sinks {
             opened.sink?.close()
-            opened.sequence?.close()
         }
         sinks.removeAll()
         unflushed = 0

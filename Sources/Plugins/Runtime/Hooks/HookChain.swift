@@ -525,11 +525,6 @@ extension HookChain {
         }
     }
 
-    /// Updates the memory gauges. Call it about once a second.
-    package func reportMemory() {
-        for vm in vms { vm?.reportMemory() }
-    }
-
     /// Statistics of the last call of a plugin's VM, for the test runner.
     package func lastStatistics(_ index: Int) -> (instructions: UInt64, nanoseconds: UInt64) {
         (vms[index]?.lastInstructions ?? 0, vms[index]?.lastNanoseconds ?? 0)

@@ -4,10 +4,10 @@
 /// `order` decides the rest. Plugins that derive keys run as late as they can, because they need the final request.
 package struct MutationOrder {
     /// Plugins of which each writes keys that the next one follows, and the last one those of the first.
-    package struct Cycle: CustomStringConvertible {
-        package let plugins: [LoadedPlugin]
+    struct Cycle: CustomStringConvertible {
+        let plugins: [LoadedPlugin]
 
-        package var description: String {
+        var description: String {
             let steps = zip(plugins, plugins.dropFirst() + plugins.prefix(1)).map { writer, follower in
                 let prefix = HookScope.shown(writer.prefix(followedBy: follower) ?? [])
                 return "\"\(writer.id)\" writes below \"\(prefix)\", which \"\(follower.id)\" follows"
@@ -28,11 +28,19 @@ package struct MutationOrder {
     }
 
     /// A shortest cycle for each plugin that is part of one. It begins with that plugin.
-    package var cycles: [Cycle] {
+    var cycles: [Cycle] {
         let graph = Graph(plugins) { $0.prefix(followedBy: $1) != nil }
         return plugins.indices.compactMap { graph.path(from: $0, to: $0) }.map { path in
             Cycle(plugins: path.map { plugins[$0] })
         }
+    }
+
+    /// - Throws: for a cycle, unless the operator has given each of its bindings an order.
+    func checkCycles() throws(PluginError) {
+        guard let cycle = cycles.first(where: { $0.plugins.contains { $0.binding.order == nil } }) else { return }
+        throw PluginError(
+            location: cycle.plugins.first?.binding.location,
+            message: "\(cycle). Narrow their writes or match.prefixes, or give each of these bindings an order")
     }
 
     /// The plugins in the order in which they run. Within a cycle, only those that derive keys wait for the others.

@@ -112,6 +112,7 @@ package final class PluginSet: Sendable {
             try plugin.checkRequiredRecords()
         }
         try Self.checkDerivedPrefixes(plugins.filter { $0.shadowOf == nil })
+        try MutationOrder(plugins.filter { $0.shadowOf == nil }).checkCycles()
         try environment.checkAuditRule(plugins)
         try Self.checkShadows(plugins, previous: previous?.plugins ?? [])
         self.init(plugins: plugins, own: ownPlugins, environment: environment, shared: shared)

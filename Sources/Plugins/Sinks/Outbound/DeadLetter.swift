@@ -10,7 +10,7 @@ package struct DeadLetter: Sendable, Equatable {
     private static let field = Array(#""dead_letter":{"time":"#.utf8)
 
     package var record: [UInt8]
-    /// RFC 3339. Both are empty in the files of release 0.6.
+    /// RFC 3339. Both are empty for a line that an operator has added without them.
     package var time = ""
     package var reason = ""
 
@@ -34,7 +34,7 @@ extension DeadLetter {
         let head = line[..<start]
         let record = head.last == UInt8(ascii: ",") ? head.dropLast() + [UInt8(ascii: "}")] : head.dropLast(2)
         let letter = DeadLetter(record: Array(record), time: time, reason: reason)
-        // A record of release 0.6 may have such a field of its own.
+        // A bare record may have such a field of its own.
         if letter.line == line { self = letter }
     }
 }

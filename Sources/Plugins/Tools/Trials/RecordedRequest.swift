@@ -123,8 +123,8 @@ extension RecordedRequest {
 }
 
 extension JSONValue {
-    /// A lease id is hexadecimal text. Files of earlier versions have numbers.
-    fileprivate var lease: Int64? { integer ?? string.flatMap { Int64($0, radix: 16) } }
+    /// A lease id is hexadecimal text.
+    fileprivate var lease: Int64? { string.flatMap { Int64($0, radix: 16) } }
 
     fileprivate func bytes(_ plain: String, _ encoded: String) -> [UInt8]? {
         if let text = self[plain]?.string { return Array(text.utf8) }

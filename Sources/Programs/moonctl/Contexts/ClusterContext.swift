@@ -75,9 +75,7 @@ struct ClusterContext: Equatable, Sendable {
             }
             switch value.content {
             case .string(let path) where Self.files.contains(key):
-                // The file is written back, so a path that leads nowhere from it stays as it is.
-                let relative = RelativePath(path, in: value.location.file)
-                values[key] = relative?.existsFromFile == true ? relative?.fromFile : path
+                values[key] = resolvePath(path, relativeTo: value.location.file)
             case .string(let text): values[key] = text
             case .boolean(let truth): values[key] = "\(truth)"
             case .array(let items):

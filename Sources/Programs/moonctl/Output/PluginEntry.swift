@@ -17,7 +17,6 @@ struct PluginEntry: Sendable {
         /// Nil unless it is a shadow.
         let shadowOf: String?
         let differences: ShadowComparison?
-        /// Nil from a member of release 0.5.
         let status: HookStatus?
         let scripts: [ScriptStatus]?
 

@@ -14,11 +14,9 @@ import SwiftProtobuf
 /// The Maintenance service of one event loop. These calls are rare, so they use generated messages.
 final class MaintenanceService {
     private let context: LoopContext
-    private let gate: PolicyGate?
 
-    init(_ context: LoopContext, _ gate: PolicyGate?) {
+    init(_ context: LoopContext) {
         self.context = context
-        self.gate = gate
     }
 
     // MARK: Status

@@ -152,8 +152,7 @@ extension Topic {
                     name: "member-silent", severity: .warning,
                     advice:
                         """
-                        The member runs an older release, or its disk or its processors hold it up. Look at its \
-                        log.
+                        The member's disk or its processors hold it up. Look at its log.
                         """,
                     command: "moonctl endpoint status --cluster -w table",
                     detector: .cluster { members in

@@ -80,8 +80,6 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     /// The status code of the call; `ok` before it has ended, `cancelled` if the client left before the response.
     package var code: RPCCode { status.code }
 
-    package var loopIndex: Int { loop.index }
-
     package var peer: PeerAddress { connection?.peer ?? formerPeer ?? PeerAddress(nil) }
 
     /// The common name in the client's certificate, if the server verified one.
