@@ -161,7 +161,6 @@ let package = Package(
             name: "MoonraftDNS",
             dependencies: ["CMoonraftSupport", "MoonraftThreads", nio, nioLocks, nioPosix],
             path: "Sources/Transport/DNS"),
-        .target(name: "MoonraftHTTPClient", dependencies: [nio, nioHTTP1], path: "Sources/Transport/HTTPClient"),
         .target(
             name: "MoonraftPeering",
             dependencies: [
@@ -318,9 +317,10 @@ let package = Package(
         .executableTarget(
             name: "moonctl",
             dependencies: [
-                "CMoonraftSupport", "CMoonraftTerminal", "Moonraft", "MoonraftAccounts", "MoonraftAdminWire",
+                "CMoonraftCurl", "CMoonraftSupport", "CMoonraftTerminal", "Moonraft", "MoonraftAccounts",
+                "MoonraftAdminWire",
                 "MoonraftAuditView", "MoonraftBase", "MoonraftBolt", "MoonraftCryptography", "MoonraftDNS",
-                "MoonraftDisk", "MoonraftFormats", "MoonraftGoText", "MoonraftHTTPClient", "MoonraftKVCodec",
+                "MoonraftDisk", "MoonraftFormats", "MoonraftGoText", "MoonraftKVCodec",
                 "MoonraftMVCC", "MoonraftProgress", "MoonraftStateMachine", "MoonraftTLS",
                 "MoonraftTOML", "MoonraftText", "MoonraftWire", argumentParser, asyncAlgorithms, deque, logging, nio,
                 nioHTTP1, nioPosix, protobuf,
@@ -455,7 +455,7 @@ let package = Package(
         .testTarget(
             name: "MoonraftRPCTests",
             dependencies: [
-                "CMoonraftNGHTTP2", "CMoonraftZlib", "MoonraftBase", "MoonraftBlockingClient", "MoonraftHTTPClient",
+                "CMoonraftNGHTTP2", "CMoonraftZlib", "MoonraftBase", "MoonraftBlockingClient",
                 "MoonraftRPC", "MoonraftTestScale", nio, nioEmbedded, nioHTTP1, nioLocks, nioPosix,
             ],
             path: "Tests/RPCTests"),
@@ -576,7 +576,7 @@ var grpcTransport: Target.Dependency {
             "CMoonraftLua", "CMoonraftPlainLua", "CMoonraftZstd", "Moonraft", "MoonraftAPI", "MoonraftAPIOptions",
             "MoonraftAccounts", "MoonraftAdminWire", "MoonraftAuditSearch", "MoonraftAuditView", "MoonraftBackup",
             "MoonraftBase", "MoonraftBlockingClient", "MoonraftCryptography", "MoonraftDNS", "MoonraftDiagnosis",
-            "MoonraftDisk", "MoonraftFormats", "MoonraftHTTPClient", "MoonraftKVCodec", "MoonraftMVCC",
+            "MoonraftDisk", "MoonraftFormats", "MoonraftKVCodec", "MoonraftMVCC",
             "MoonraftMetrics", "MoonraftNode", "MoonraftPeering", "MoonraftPluginHost", "MoonraftPluginRuntime",
             "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftRPC", "MoonraftRaftCore", "MoonraftReplica",
             "MoonraftSettings", "MoonraftStateMachine", "MoonraftStorage", "MoonraftTLS", "MoonraftTOML",

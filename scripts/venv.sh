@@ -3,7 +3,6 @@
 #
 #   venv.sh smoke     installs only the part that `make test` needs, Tests/e2e/smoke-requirements.txt
 #   venv.sh release   does the same for the tools of a release and of the site, in .build-venv-release
-#   venv.sh provider  does the same for an OpenID provider, in .build-venv-provider
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

@@ -21,7 +21,7 @@ private let auditor = (
     /// Health checks say nothing about the data, and a downgrade is always rejected. An identity provider records
     /// its own logins.
     private static let exceptions: Set<MoonraftAPI.Method> = [
-        .healthCheck, .healthWatch, .downgrade, .loginProviders, .loginExchange,
+        .healthCheck, .healthWatch, .downgrade,
     ]
 
     /// A request that gets as far as the checks of its caller. For most methods the empty one does.

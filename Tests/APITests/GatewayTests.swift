@@ -33,7 +33,7 @@ import Testing
             inspection/plugins Plugins plugins/list List plugins/piece GetPiece plugins/activate Activate
             inspection/scan Scan plugins/run RunJob inspection/diagnose Diagnose
             inspection/emergency-diagnose EmergencyDiagnose
-            signon/providers Providers signon/exchange Exchange signon/whoami WhoAmI
+            signon/whoami WhoAmI
             """
         var words = expected.split(whereSeparator: \.isWhitespace).map(String.init)[...]
         var names: [String: String] = [:]
@@ -103,6 +103,25 @@ import Testing
                 #expect(try still.http("POST", "/v3/console/figures", own).status == 501)
             }
         }
+    }
+
+    @Test func aPageOfAnotherSiteCannotUseTheTokenThatAProxyAdds() throws {
+        func statuses(hasConsole: Bool, origins: Set<String>, _ headers: [[String: String]]) throws -> [Int] {
+            var statuses: [Int] = []
+            try withStillNode(options: { ($0.http.hasConsole, $0.http.origins) = (hasConsole, origins) }) { still in
+                statuses = try headers.map { Int(try still.http("POST", "/v3/kv/put", $0).status) }
+            }
+            return statuses
+        }
+        let foreign = ["Origin": "https://b.example", "Authorization": "Bearer t"]
+        let harmless = [
+            ["Origin": "https://b.example"], ["Authorization": "Bearer t"],
+            ["Origin": "https://localhost:2379", "Authorization": "Bearer t"],
+        ]
+        #expect(try statuses(hasConsole: true, origins: [], [foreign] + harmless) == [403, 400, 400, 400])
+        #expect(try statuses(hasConsole: true, origins: ["*"], [foreign]) == [403])
+        #expect(try statuses(hasConsole: true, origins: ["*", "https://b.example"], [foreign]) == [400])
+        #expect(try statuses(hasConsole: false, origins: [], [foreign]) == [400])
     }
 
     @Test func pagesOfOtherOriginsThanTheListedOnesAreRejected() throws {

@@ -82,7 +82,7 @@ import Testing
             #expect(
                 served == [
                     .status, .range, .consoleFigures, .consoleActivity, .consoleViewer, .usage, .pluginStatus,
-                    .pluginReload, .diagnose, .emergencyDiagnose, .loginProviders, .loginExchange, .whoAmI,
+                    .pluginReload, .diagnose, .emergencyDiagnose, .whoAmI,
                 ])
             #expect(still.isWaiting(try still.open(.snapshot)))
             #expect(try still.outcome(.range, Encoded.range("k")) == rejection)
@@ -100,7 +100,7 @@ import Testing
                 .defragment, .moveLeader, .downgrade, .memberAdd, .memberRemove, .memberUpdate, .memberPromote,
                 .memberList, .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece,
                 .pluginStatus, .pluginReload, .consoleFigures, .consoleViewer, .diagnose, .emergencyDiagnose,
-                .loginProviders, .loginExchange, .whoAmI,
+                .whoAmI,
             ]
             #expect(try methods(of: still, notRejectedWith: rejection) == expected)
             #expect(try still.outcome(.snapshot) == rejection)

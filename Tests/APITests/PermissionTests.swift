@@ -70,8 +70,7 @@ func withUsers(
     @Test func onlyLoginsAndProbesNeedNoUser() throws {
         #expect(
             methods { !$0.needsUser } == [
-                .authStatus, .authenticate, .healthCheck, .healthWatch, .emergencyDiagnose, .loginProviders,
-                .loginExchange,
+                .authStatus, .authenticate, .healthCheck, .healthWatch, .emergencyDiagnose,
             ])
         try withUsers(options: { $0.http.hasConsole = true }) { served, _, _ in
             let nobody = RPCStatus(.invalidArgument, "etcdserver: user name is empty")

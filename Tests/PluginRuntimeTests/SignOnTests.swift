@@ -54,11 +54,11 @@ import Testing
     }
 
     @Test func aDiscoveryDocumentMustNameItsIssuer() throws {
-        let document = Array(#"{"issuer":"https://id/","jwks_uri":"https://keys","token_endpoint":"http://id"}"#.utf8)
+        let document = Array(#"{"issuer":"https://id/","jwks_uri":"https://keys"}"#.utf8)
         let issuer = try OpenIDIssuer(url: "https://id/")
         #expect(issuer.discoveryURL == "https://id/.well-known/openid-configuration")
-        #expect(try OpenIDEndpoints(document, of: issuer).token == nil)
-        #expect(throws: JWTError.self) { try OpenIDEndpoints(document, of: OpenIDIssuer(url: "https://other")) }
+        #expect(try issuer.keysURL(in: document) == "https://keys")
+        #expect(throws: JWTError.self) { try OpenIDIssuer(url: "https://other").keysURL(in: document) }
         #expect(throws: JWTError.self) { try issuer.protectedURL("http://127.0.0.1/keys") }
     }
 }

@@ -2,11 +2,7 @@
 
 import MoonraftAuditSearch
 import MoonraftAuditView
-import MoonraftHTTPClient
 import MoonraftTracing
-import NIOCore
-import NIOEmbedded
-import NIOHTTP1
 
 @testable import MoonraftCryptography
 @testable import MoonraftPluginSinks
@@ -59,15 +55,6 @@ func textHarnesses() throws -> [Harness] {
         Harness("transaction text", seeds: [bytes(#"mod("a\x00") > "1""#)]) { input in
             _ = try? TxnText.words(input)
             _ = try TxnText.compare(input)
-        },
-        Harness("HTTP response", seeds: [bytes("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}")]) { input in
-            let connection = HTTPClientConnection(maxResponseBytes: 4096)
-            let channel = EmbeddedChannel(handlers: connection.makeHandlers())
-            var result: Result<HTTPClientConnection.Response, any Error>?
-            connection.send(HTTPRequestHead(version: .http1_1, method: .GET, uri: "/")) { result = $0 }
-            _ = try? channel.writeInbound(ByteBuffer(bytes: input))
-            _ = try? channel.finish()
-            _ = try accepted(result).get()
         },
         raw("trace context", [bytes("00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01")]) {
             _ = try accepted(TraceContext(traceparent: $0)).traceText

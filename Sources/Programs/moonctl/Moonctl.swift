@@ -37,7 +37,7 @@ struct Moonctl: AsyncParsableCommand {
             DefragCommand.self, DelCommand.self, DoctorCommand.self, EditCommand.self, ElectCommand.self,
             EndCommand.self, EndpointCommands.self,
             ExportCommand.self, GetCommand.self, HistoryCommand.self, ImportCommand.self, LeaseCommands.self,
-            ListCommand.self, LockCommand.self, LoginCommand.self, LogoutCommand.self,
+            ListCommand.self, LockCommand.self,
             MemberCommands.self, MigrateCommand.self, MoveLeaderCommand.self, PluginCommands.self,
             PutCommand.self, RoleCommands.self, SinkCommands.self, SnapshotCommands.self,
             TopCommand.self, TxnCommand.self,

@@ -16,7 +16,6 @@ final class APILoop {
     private let maintenance: MaintenanceService
     private let cluster: ClusterService
     private let auth: AuthService
-    private let signOn = SignOnService()
     private let election: ElectionService
     private let plugins: PluginService
     private let settings: SettingsService
@@ -85,7 +84,6 @@ final class APILoop {
     func stopWaiting() {
         context.loop.scheduler.runAll()
         context.stopWaiting()
-        signOn.stop()
         path.gate?.conflicts.check()
     }
 
@@ -170,8 +168,6 @@ final class APILoop {
         case .sinkReplay: path.administrative(sinks.replay)
         case .diagnose: path.administrative(diagnosis.diagnose)
         case .emergencyDiagnose: path.unary(diagnosis.diagnoseInEmergency)
-        case .loginProviders: path.unary(signOn.providers)
-        case .loginExchange: path.unary(signOn.exchange)
         case .whoAmI: path.unary(WhoAmI.serve)
         case .consoleViewer: path.unary(ConsoleViewer.serve)
         case .consoleFigures, .consoleActivity:

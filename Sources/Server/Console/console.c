@@ -96,9 +96,6 @@ static const unsigned char replace_js[] = {
 static const unsigned char scan_js[] = {
 #embed "pages/scan.js"
 };
-static const unsigned char signon_js[] = {
-#embed "pages/signon.js"
-};
 static const unsigned char undo_js[] = {
 #embed "pages/undo.js"
 };
@@ -165,7 +162,6 @@ static const struct moonraft_console_file files[] = {
     PAGE("protobuf.js", "text/javascript", protobuf_js),
     PAGE("replace.js", "text/javascript", replace_js),
     PAGE("scan.js", "text/javascript", scan_js),
-    PAGE("signon.js", "text/javascript", signon_js),
     PAGE("undo.js", "text/javascript", undo_js),
     PAGE("usage.js", "text/javascript", usage_js),
     PAGE("users.js", "text/javascript", users_js),

@@ -16,6 +16,7 @@ struct moonraft_curl {
     CURL *handle;
     struct curl_slist *headers;
     struct curl_slist *addresses;
+    struct curl_slist *destination;
     atomic_int is_cancelled;
     long head_status;
     // In milliseconds; 0: no limit.
@@ -48,6 +49,7 @@ void moonraft_curl_free(moonraft_curl *client) {
     curl_easy_cleanup(client->handle);
     curl_slist_free_all(client->headers);
     curl_slist_free_all(client->addresses);
+    curl_slist_free_all(client->destination);
     free(client->body.bytes);
     free(client);
 }
@@ -83,6 +85,23 @@ void moonraft_curl_resolve(moonraft_curl *client, const char *entry) {
     curl_slist_free_all(client->addresses);
     client->addresses = curl_slist_append(NULL, entry);
     curl_easy_setopt(client->handle, CURLOPT_RESOLVE, client->addresses);
+}
+
+void moonraft_curl_connect_to(moonraft_curl *client, const char *authority) {
+    char entry[MAX_URL_BYTES];
+    snprintf(entry, sizeof entry, "::%s", authority);
+    curl_slist_free_all(client->destination);
+    client->destination = curl_slist_append(NULL, entry);
+    curl_easy_setopt(client->handle, CURLOPT_CONNECT_TO, client->destination);
+}
+
+void moonraft_curl_connect_to_socket(moonraft_curl *client, const char *path) {
+    curl_easy_setopt(client->handle, CURLOPT_UNIX_SOCKET_PATH, path);
+}
+
+void moonraft_curl_skip_verification(moonraft_curl *client) {
+    curl_easy_setopt(client->handle, CURLOPT_SSL_VERIFYPEER, 0L);
+    curl_easy_setopt(client->handle, CURLOPT_SSL_VERIFYHOST, 0L);
 }
 
 void moonraft_curl_limit_time(moonraft_curl *client, long total_milliseconds, long body_milliseconds) {

@@ -1,16 +1,18 @@
-"""Logins through a real Vault and a real kube-apiserver, across two rotations of their keys and an outage."""
+"""Logins through a real Vault and a real kube-apiserver, across rotations of their keys, an outage and expiries."""
 
 import json
 import ssl
 import subprocess
+import time
 import urllib.request
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from accounts import BAD_TOKEN, DENIED
 from certificates import Authority
-from harness import ETCDCTL_35, ROOT, Server, eventually, free_port, run
+from harness import ETCDCTL_35, ROOT, Command, Server, eventually, free_port, moonctl_binary, run
 from identity_provider import member_with_shop, publish_key, rejection
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.long]
@@ -148,3 +150,26 @@ def test_logins_continue_across_two_rotations_and_an_outage(tmp_path, kind):
                 run([ETCDCTL_35, *member.ctl_flags, "--user=token:" + token, *command])
     finally:
         provider.stop()
+
+
+def test_a_watch_outlives_the_tokens_that_vaults_own_command_prints(tmp_path):
+    (tmp_path / "provider").mkdir()
+    vault, printed = Vault(tmp_path / "provider"), tmp_path / "printed"
+    try:
+        with member_with_shop(tmp_path, "[[plugin.config.jwt]]\n" + vault.start() + 'leeway = "0s"\n') as member:
+            vault.call("identity/oidc/role/moonraft", {"ttl": "6s"})
+            env = {"XDG_CONFIG_HOME": str(tmp_path), "VAULT_ADDR": vault.url.removesuffix("/v1/"),
+                   "VAULT_TOKEN": vault.logins["seller"]["client_token"]}
+            command = "%s read -field=token identity/oidc/token/moonraft && echo >>%s" % (vault.programs / "vault", printed)
+            run([moonctl_binary(), "context", "add", "work", "--endpoints", member.address, "--token-command", command], env=env)
+            run([moonctl_binary(), "put", "/shop/a", "0"], env=env, timeout=60)
+            with closing(Command([moonctl_binary(), "watch", "/shop/a", "--rev=1"], env=env)) as watch:
+                writes = 1
+                while len(printed.read_text()) < 4:
+                    assert watch.process.poll() is None, watch.finish()
+                    member.root.put(b"/shop/a", b"%d" % writes)
+                    writes += 1
+                    time.sleep(0.05)
+                assert watch.lines(3 * writes, timeout=30)[2::3] == [str(number) for number in range(writes)]
+    finally:
+        vault.stop()

@@ -11,7 +11,6 @@ local function discover(issuer)
   return jwt.discover{
     issuer = issuer.issuer, discovery_url = issuer.discovery_url, ca = issuer.ca, token_file = issuer.token_file,
     refresh = issuer.refresh, keys_max_age = issuer.keys_max_age, algorithms = issuer.algorithms,
-    client_id = issuer.client_id, client_secret = issuer.client_secret, scopes = issuer.scopes,
   }
 end
 
@@ -19,7 +18,6 @@ function M.init(configured)
   issuers = configured
   for i, issuer in ipairs(issuers) do
     local source = issuer.keys or issuer.secret
-    if source and issuer.client_id then return false, ("jwt[%d]: client_id needs discovery, so no keys"):format(i) end
     if source and not (issuer.issuer and issuer.audience) then -- one key often signs the tokens of many services
       return false, ('jwt[%d] needs issuer and audience; "*" accepts any'):format(i)
     end
@@ -27,7 +25,7 @@ function M.init(configured)
       issuer.keys = jwt.keys(source, { algorithms = issuer.algorithms, keys_max_age = issuer.keys_max_age })
     elseif issuer.issuer then
       issuer.keys = discover(issuer)
-      issuer.audience = issuer.audience or issuer.client_id or "moonraft"
+      issuer.audience = issuer.audience or "moonraft"
     else
       return false, ("jwt[%d] needs issuer, keys or secret"):format(i)
     end

@@ -6,9 +6,14 @@ public struct Credentials: Sendable, CustomStringConvertible, CustomReflectable 
         case password(user: String, provider: @Sendable () async throws -> String)
         case token(String)
         case provider(@Sendable () async throws -> String)
+        /// The token command of `moonctl`. It may wait for a person, so it has a time limit of its own, and its time
+        /// does not count against that of a call. It gets the last token that a member has rejected.
+        case command(@Sendable (_ rejected: String?) async throws -> String)
     }
 
     package let kind: Kind
+
+    package init(kind: Kind) { self.kind = kind }
 
     /// Logs in, and logs in again whenever a member rejects the token. It also works while authentication is off.
     public static func password(user: String, password: String) -> Credentials {

@@ -55,7 +55,7 @@ public struct Endpoint: Sendable, Hashable, CustomStringConvertible {
 
     /// The name for which the member's certificate must be valid. For a Unix socket it is that of the file, as in etcd's
     /// Go client.
-    var host: String {
+    package var host: String {
         switch address {
         case .tcp(let host, _): host
         case .unix(let path): path.split(separator: "/").last.map(String.init) ?? path

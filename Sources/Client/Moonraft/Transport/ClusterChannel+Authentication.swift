@@ -5,10 +5,12 @@ extension ClusterChannel {
     /// Whether a rejected token can be replaced.
     package var canLogIn: Bool {
         switch configuration.credentials?.kind {
-        case .password, .provider: true
+        case .password, .provider, .command: true
         case .token, nil: false
         }
     }
+
+    var usesTokenCommand: Bool { if case .command = configuration.credentials?.kind { true } else { false } }
 
     /// The client's token; it logs in if it has none. Nil without credentials, and while authentication is off.
     @discardableResult
@@ -21,7 +23,7 @@ extension ClusterChannel {
         -> String?
     {
         // A moment longer, for the cause of a login that misses the same deadline.
-        switch await login.wait(until: deadline.map { $0 + .milliseconds(20) }) {
+        switch await login.wait(until: usesTokenCommand ? nil : deadline.map { $0 + .milliseconds(20) }) {
         case .success(let token): return token
         case nil: throw .interruptedWait
         case .failure(var error):
@@ -37,7 +39,8 @@ extension ClusterChannel {
     }
 
     func renewToken(of login: TokenStore.Login) {
-        guard let credentials = configuration.credentials else { return }
+        // Only the tokens of a password can be ahead of a restored cluster, and a command may ask a person.
+        guard let credentials = configuration.credentials, !usesTokenCommand else { return }
         tokens.renew(login) { [self] in await newToken(credentials, timeout: configuration.requestTimeout) }
     }
 
@@ -45,6 +48,12 @@ extension ClusterChannel {
         switch credentials.kind {
         case .token(let token): return .success(token)
         case .provider(let provider): return await ask(provider, for: "token").map { $0 }
+        case .command(let command):
+            do {
+                return .success(try await command(tokens.lastRejected))
+            } catch {
+                return .failure(.tokenCommand("\(error)"))
+            }
         case .password(let user, let provider):
             switch await ask(provider, for: "password") {
             case .success(let password): return await logIn(user, password, timeout: timeout)
@@ -89,5 +98,11 @@ extension ClusterChannel {
         } catch {
             return error.reason == .authNotEnabled ? .success(nil) : .failure(error)
         }
+    }
+}
+
+extension CallError {
+    static func tokenCommand(_ problem: String) -> CallError {
+        CallError(.unauthenticated, "the token command \(problem)", origin: .unsent)
     }
 }

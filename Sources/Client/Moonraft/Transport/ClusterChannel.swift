@@ -140,7 +140,7 @@ package final class ClusterChannel: Sendable {
         _ method: Method, _ request: ByteBuffer, _ options: Options, isRepeatedAfterResponse: Bool,
         receive: (ByteBuffer) async throws -> Void
     ) async throws -> Completion {
-        let deadline = options.timeout?.fromNow
+        var deadline = options.timeout?.fromNow
         var retry = RetryState(
             effect: method.effect, endpointCount: endpointCount,
             waitsForConnection: configuration.waitsForConnection, canLogIn: canLogIn && method.needsToken)
@@ -157,7 +157,9 @@ package final class ClusterChannel: Sendable {
                 var headers = options.headers
                 if method.needsToken, let started = startLogin(timeout: options.timeout) {
                     login = started
+                    let askedAt = ContinuousClock.now
                     token = try await self.token(of: started, until: deadline)
+                    if usesTokenCommand { deadline = deadline.map { $0 + (.now - askedAt) } }
                     if let token { headers.append(("token", token)) }
                 }
                 let open = try await pool.connection(until: deadline)
@@ -189,6 +191,9 @@ package final class ClusterChannel: Sendable {
                 if isInDoubt, error.origin == .unsent { error.origin = .sent }
                 if error.code == .deadlineExceeded { error.cause = error.cause ?? cause }
                 guard decision.retries, isAllowed, error.code != .deadlineExceeded else {
+                    if usesTokenCommand, error.kind == .tokenRejected, !hasResponse {
+                        error = .tokenCommand("prints tokens that the cluster rejects; the member's log says why")
+                    }
                     if method.needsToken { applyGracePeriod(to: &error) }
                     throw error
                 }

@@ -2,11 +2,11 @@ import NIOCore
 import NIOPosix
 
 /// Opens sockets to endpoints, with TLS where they need it.
-package struct Dialer: Sendable {
+struct Dialer: Sendable {
     private let tls: TLSOptions?
     private let group: any EventLoopGroup
 
-    package init(tls: TLSOptions?, group: any EventLoopGroup = MultiThreadedEventLoopGroup.singleton) {
+    init(tls: TLSOptions?, group: any EventLoopGroup = MultiThreadedEventLoopGroup.singleton) {
         self.tls = tls
         self.group = group
     }
@@ -19,7 +19,7 @@ package struct Dialer: Sendable {
     /// - Parameters:
     ///   - applicationProtocol: the protocol inside TLS, by its ALPN name.
     ///   - initializer: adds the handlers of that protocol. It runs once for each address of the host.
-    package func connect<Output: Sendable>(
+    func connect<Output: Sendable>(
         to endpoint: Endpoint, applicationProtocol: String, timeout: Duration,
         initializer: @escaping @Sendable (any Channel) -> EventLoopFuture<Output>
     ) async throws -> Output {

@@ -109,8 +109,6 @@ package struct Method: Sendable {
         "Inspection/EmergencyDiagnose", .read, in: "moonraftpb", needsLeader: false
     )
     .with { $0.needsToken = false }
-    package static let loginProviders = Method("SignOn/Providers", .read, in: "moonraftpb", needsLeader: false)
-    package static let loginExchange = Method("SignOn/Exchange", .write, in: "moonraftpb", needsLeader: false)
     package static let whoAmI = Method("SignOn/WhoAmI", .read, in: "moonraftpb", needsLeader: false)
     package static let pluginStatus = Method("Plugins/Status", .read, in: "moonraftpb", needsLeader: false)
     static let pluginReload = Method("Plugins/Reload", .idempotentWrite, in: "moonraftpb", needsLeader: false)

@@ -15,6 +15,7 @@ final class TokenStore: Sendable {
 
     private let isRenewing = Atomic(false)
     private let current = Mutex<Login?>(nil)
+    private let discarded = Mutex<String?>(nil)
     private let health = Mutex(Health.untried)
 
     /// A member has accepted the credentials.
@@ -70,10 +71,18 @@ final class TokenStore: Sendable {
     }
 
     /// Does nothing if a newer login has replaced this one.
-    func discard(_ login: Login) { replace(login, with: nil) }
+    func discard(_ login: Login) {
+        current.withLock { current in
+            guard current === login else { return }
+            current = nil
+            if case .success(let token) = login.value { discarded.withLock { $0 = token } }
+        }
+    }
+
+    var lastRejected: String? { discarded.withLock { $0 } }
 
     @discardableResult
-    private func replace(_ old: Login, with new: Login?) -> Bool {
+    private func replace(_ old: Login, with new: Login) -> Bool {
         current.withLock { current in
             guard current === old else { return false }
             current = new

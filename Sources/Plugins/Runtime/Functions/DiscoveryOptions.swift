@@ -3,12 +3,10 @@ import MoonraftCryptography
 /// The argument of `jwt.discover`.
 struct DiscoveryOptions {
     private static let names = [
-        "issuer", "discovery_url", "ca", "token_file", "refresh", "algorithms", "client_id", "client_secret", "scopes",
-        "keys_max_age",
+        "issuer", "discovery_url", "ca", "token_file", "refresh", "algorithms", "keys_max_age",
     ]
 
     private(set) var issuer: OpenIDIssuer
-    private(set) var client: LoginProvider.Client?
 
     init(_ table: LuaValue, _ context: VMContext) throws(HostError) {
         func option<Value>(_ name: String, _ type: String, _ read: (LuaValue) -> Value?) throws(HostError) -> Value? {
@@ -28,11 +26,5 @@ struct DiscoveryOptions {
             guard seconds >= 1 else { throw HostError("refresh must be at least one second") }
             issuer.refreshSeconds = seconds
         }
-        guard let id = try option("client_id", "a string", \.string) else { return }
-        let secret = try option("client_secret", "a secret of the configuration", context.configuredSecret)
-        let scopes = try option("scopes", "an array", \.items)?.map(\.described) ?? []
-        client = LoginProvider.Client(
-            id: id, secret: secret.map { String(decoding: $0, as: UTF8.self) },
-            scopes: ["openid"] + scopes.filter { $0 != "openid" })
     }
 }

@@ -50,7 +50,7 @@ final class TokenFunctions {
         guard algorithms?.contains(where: \.isSymmetric) != true else {
             throw HostError("published keys cannot be used with HS algorithms")
         }
-        try push(follow(.issuer(options.issuer), algorithms, call.any(0), client: options.client), call)
+        try push(follow(.issuer(options.issuer), algorithms, call.any(0)), call)
     }
 
     private static func algorithms(_ options: LuaValue) throws(HostError) -> Set<JWTAlgorithm>? {
@@ -75,8 +75,7 @@ final class TokenFunctions {
     }
 
     private func follow(
-        _ source: FollowedKeys.Source, _ algorithms: Set<JWTAlgorithm>?, _ options: LuaValue,
-        client: LoginProvider.Client? = nil
+        _ source: FollowedKeys.Source, _ algorithms: Set<JWTAlgorithm>?, _ options: LuaValue
     ) throws(HostError) -> Keys {
         guard let maxAge = (options["keys_max_age"] ?? .number(FollowedKeys.defaultMaxAge)).number, maxAge.isFinite
         else {
@@ -90,7 +89,7 @@ final class TokenFunctions {
         do {
             return .followed(
                 try plugin.credentials.follow(
-                    source, algorithms: algorithms, maxAge: maxAge, client: client, environment))
+                    source, algorithms: algorithms, maxAge: maxAge, environment))
         } catch {
             throw HostError(error.message)
         }

@@ -5,30 +5,18 @@ import Synchronization
 final class CredentialSources: Sendable {
     static let maxKeySets = 64
 
-    private struct Entry {
-        let keys: FollowedKeys
-        let client: LoginProvider.Client?
-    }
-
     /// Set by `hook.certificates`.
     let acceptsCertificates = Atomic(false)
-    private let entries = Mutex([Entry]())
+    private let followed = Mutex([FollowedKeys]())
     /// The issuers of the binding that this one replaces. Files are read again, so that a reload checks them.
     private let inherited: [FollowedKeys]
 
     init(replacing previous: CredentialSources?) { inherited = previous?.keySets.filter { $0.issuer != nil } ?? [] }
 
-    var keySets: [FollowedKeys] { entries.withLock { $0.map(\.keys) } }
-
-    var loginProviders: [LoginProvider] {
-        entries.withLock { $0 }.compactMap { entry in
-            guard let issuer = entry.keys.issuer, let client = entry.client else { return nil }
-            return LoginProvider(issuer: issuer, client: client, endpoints: entry.keys.endpoints)
-        }
-    }
+    var keySets: [FollowedKeys] { followed.withLock { $0 } }
 
     func follow(
-        _ source: FollowedKeys.Source, algorithms: Set<JWTAlgorithm>?, maxAge: Double, client: LoginProvider.Client?,
+        _ source: FollowedKeys.Source, algorithms: Set<JWTAlgorithm>?, maxAge: Double,
         _ environment: FollowedKeys.Environment
     ) throws(JWTError) -> FollowedKeys {
         let known = (keySets + inherited).first {
@@ -38,10 +26,10 @@ final class CredentialSources: Sendable {
             if let known { known } else {
                 try FollowedKeys(source, algorithms: algorithms, maxAge: maxAge, environment)
             }
-        try entries.withLock { entries throws(JWTError) in
-            if entries.contains(where: { $0.keys === keys && $0.client == client }) { return }
-            guard entries.count < Self.maxKeySets else { throw JWTError("more than \(Self.maxKeySets) key sets") }
-            entries.append(Entry(keys: keys, client: client))
+        try followed.withLock { followed throws(JWTError) in
+            if followed.contains(where: { $0 === keys }) { return }
+            guard followed.count < Self.maxKeySets else { throw JWTError("more than \(Self.maxKeySets) key sets") }
+            followed.append(keys)
         }
         return keys
     }

@@ -41,7 +41,6 @@ package final class FollowedKeys: Sendable {
         var schedule: RefreshSchedule
         var documents: Documents?
         var keys: JWTKeySet?
-        var endpoints: OpenIDEndpoints?
         /// When the source last had these keys, in seconds since 1970; nil if it has never been read.
         var confirmedAt: Double?
         /// When the present series of failures was last logged.
@@ -80,7 +79,6 @@ package final class FollowedKeys: Sendable {
     var issuer: OpenIDIssuer? { if case .issuer(let issuer) = source { issuer } else { nil } }
     /// Nil until the issuer has been reached, and after the keys have expired.
     var current: JWTKeySet? { state.withLock { $0.keys } }
-    var endpoints: OpenIDEndpoints? { state.withLock { $0.endpoints } }
     package var isRefreshing: Bool { state.withLock { $0.schedule.isRunning } }
     var isFailing: Bool { state.withLock { $0.schedule.isFailing(now: environment.clock.monotonic()) } }
     /// Seconds since 1970; 0 if there have never been keys.
@@ -153,8 +151,7 @@ package final class FollowedKeys: Sendable {
         switch source {
         case .issuer(let issuer):
             let discovery = try issuer.download(issuer.discoveryURL)
-            let endpoints = try OpenIDEndpoints(discovery, of: issuer)
-            return Documents(discovery: discovery, keys: try issuer.download(endpoints.keys))
+            return Documents(discovery: discovery, keys: try issuer.download(issuer.keysURL(in: discovery)))
         case .file(let path):
             do {
                 return Documents(keys: try FileReading.read(path, maximum: Self.maxDocumentBytes, followLinks: true))
@@ -166,13 +163,12 @@ package final class FollowedKeys: Sendable {
 
     private func use(_ documents: Documents, confirmedAt: Double) throws(JWTError) {
         let keys = try JWTKeySet(file: documents.keys, algorithms: algorithms)
-        var endpoints: OpenIDEndpoints?
-        if let issuer { endpoints = try OpenIDEndpoints(documents.discovery, of: issuer) }
+        // Stored documents must name this issuer too.
+        _ = try issuer?.keysURL(in: documents.discovery)
         if let skipped = keys.skipped { log(.warning, "key set has keys that are skipped", reason: skipped) }
         state.withLock {
             $0.documents = documents
             $0.keys = keys
-            $0.endpoints = endpoints
             $0.confirmedAt = confirmedAt
         }
     }

@@ -3,14 +3,14 @@ import MoonraftPluginSinks
 import MoonraftText
 
 /// An issuer of tokens that supports OpenID Connect Discovery 1.0.
-package struct OpenIDIssuer: Sendable, Hashable {
+struct OpenIDIssuer: Sendable, Hashable {
     private static let maxBearerTokenBytes = 64 << 10
 
     /// The value of `iss` in its tokens.
-    package let url: String
+    let url: String
     let discoveryURL: String
     /// The file with the authorities of its certificate; nil for those of the system.
-    package var authorities: String?
+    var authorities: String?
     /// The file with a bearer token for its documents. Kubernetes demands one by default.
     var tokenFile: String?
     var refreshSeconds = 300.0
@@ -38,12 +38,21 @@ package struct OpenIDIssuer: Sendable, Hashable {
         let url = try protectedURL(address)
         let headers = try bearerToken().map { ["Authorization: Bearer \($0)"] } ?? []
         do throws(SinkError) {
-            let response = try ProviderClient(authorities: authorities).send("GET", url, headers: headers)
+            let response = try ProviderClient(authorities: authorities).get(url, headers: headers)
             guard response.status == 200 else { throw SinkError("status \(response.status)") }
             return response.body
         } catch {
             throw JWTError("\(address): \(error.message)")
         }
+    }
+
+    /// The URL of its keys, from its discovery document.
+    func keysURL(in document: [UInt8]) throws(JWTError) -> String {
+        guard let json = try? JSONValue.parse(document), let name = json["issuer"]?.string,
+            let keys = json["jwks_uri"]?.string
+        else { throw JWTError("the discovery document is not JSON with issuer and jwks_uri") }
+        guard name == url else { throw JWTError("the discovery document names another issuer: \(name.prefix(256))") }
+        return keys
     }
 
     private func bearerToken() throws(JWTError) -> String? {
@@ -54,29 +63,5 @@ package struct OpenIDIssuer: Sendable, Hashable {
         } catch {
             throw JWTError("\(tokenFile): \(error.message)")
         }
-    }
-}
-
-/// The URLs in the discovery document of an issuer.
-package struct OpenIDEndpoints: Sendable, Equatable {
-    let keys: String
-    package let authorization: String?
-    package let token: String?
-    package let deviceAuthorization: String?
-
-    init(_ document: [UInt8], of issuer: OpenIDIssuer) throws(JWTError) {
-        guard let json = try? JSONValue.parse(document), let name = json["issuer"]?.string,
-            let keys = json["jwks_uri"]?.string
-        else { throw JWTError("the discovery document is not JSON with issuer and jwks_uri") }
-        guard name == issuer.url else {
-            throw JWTError("the discovery document names another issuer: \(name.prefix(256))")
-        }
-        func endpoint(_ name: String) -> String? {
-            json[name]?.string.flatMap { (try? issuer.protectedURL($0)) == nil ? nil : $0 }
-        }
-        self.keys = keys
-        authorization = endpoint("authorization_endpoint")
-        token = endpoint("token_endpoint")
-        deviceAuthorization = endpoint("device_authorization_endpoint")
     }
 }

@@ -11,7 +11,8 @@ enum CommandSuggestion {
         "defragment": "defrag", "status": "endpoint status", "health": "endpoint health",
         "cluster-health": "endpoint health",
         "members": "member list", "leases": "lease list", "alarms": "alarm list", "users": "user list",
-        "roles": "role list", "backup": "snapshot save", "login": "--user", "config": "context", "use": "context use",
+        "roles": "role list", "backup": "snapshot save", "login": "--user or --token-command", "config": "context",
+        "use": "context use",
         "restore": "moonraft snapshot restore",
     ]
 

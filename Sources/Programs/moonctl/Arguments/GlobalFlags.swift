@@ -21,6 +21,8 @@ struct GlobalFlags: ParsableArguments {
     var password: String?
     @Option(help: "JWT token for authentication (then --user and --password must not be set).")
     var authJwtToken: String?
+    @Option(help: "Shell command that prints a token or an ExecCredential. It runs again when the token expires.")
+    var tokenCommand: String?
 
     @Option(help: "Verify certificates of TLS-enabled secure servers using this CA bundle.", completion: .file())
     var cacert: String?
@@ -74,7 +76,7 @@ struct GlobalFlags: ParsableArguments {
 
     /// Whether the value of this flag, global or not, can contain a password or a token.
     static func isCredential(_ flag: String) -> Bool {
-        flag.hasPrefix("--") && ["-user", "-password", "-token"].contains(where: flag.hasSuffix)
+        flag.hasPrefix("--") && ["-user", "-password", "-token", "-token-command"].contains(where: flag.hasSuffix)
     }
 }
 
@@ -110,6 +112,7 @@ extension GlobalFlags {
             Field("user", \.user),
             Field("password", \.password),
             Field("auth-jwt-token", \.authJwtToken),
+            Field("token-command", \.tokenCommand),
             Field("cacert", \.cacert),
             Field("cert", \.cert),
             Field("key", \.key),

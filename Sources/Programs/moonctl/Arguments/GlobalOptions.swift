@@ -15,10 +15,6 @@ struct GlobalOptions: Sendable {
     let isDebug: Bool
     /// The context from which some of the options come.
     let context: ClusterContext?
-    /// Where `moonctl login` stores the tokens for this cluster.
-    let loginFile: LoginFile?
-    /// Whether those tokens are used in place of `credentials`.
-    var usesLogin: Bool
 
     /// Long enough to go on to the next endpoint after one that does not respond.
     var loginTimeout: Duration { max(commandTimeout, dialTimeout) }
@@ -26,13 +22,9 @@ struct GlobalOptions: Sendable {
     static let defaultEndpoints = ["127.0.0.1:2379"]
 
     /// Uses flags first, then MOONCTL_ variables, then etcdctl's ETCDCTL_ variables, then the context.
-    /// A stored login comes before the context's user.
-    ///
-    /// - Parameter isAnonymous: ignores all users and tokens.
-    init(_ given: GlobalFlags, isAnonymous: Bool = false) throws(CommandError) {
+    init(_ given: GlobalFlags) throws(CommandError) {
         var flags = try given.withEnvironment()
         format = try flags.outputFormat()
-        let namesCaller = [flags.user, flags.password, flags.authJwtToken].contains { $0 != nil }
         context = try ContextChoice.apply(to: &flags)
         isDebug = flags.debug == true
         if isDebug { Self.describe(flags) }
@@ -48,10 +40,20 @@ struct GlobalOptions: Sendable {
         keepaliveTime = flags.keepaliveTime ?? .seconds(2)
         keepaliveTimeout = flags.keepaliveTimeout ?? .seconds(6)
         tls = try Self.tls(flags)
-        let place = endpoints.sorted().joined(separator: ",")
-        loginFile = LoginFile(context: context?.name ?? "", place: context?.place ?? place)
-        usesLogin = loginFile?.exists == true && !isAnonymous && !namesCaller
-        if isAnonymous || usesLogin { return }
+        if let line = flags.tokenCommand, !line.isEmpty {
+            guard [flags.user, flags.password, flags.authJwtToken].allSatisfy({ $0?.isEmpty ?? true }) else {
+                throw .badArguments("--token-command cannot be used with --user, --password or --auth-jwt-token")
+            }
+            let cluster =
+                if let context, context.covers(endpoints) { context.place } else {
+                    endpoints.sorted().joined(separator: ",")
+                }
+            let source = TokenSource(
+                TokenCommand(line, commandTimeout: commandTimeout),
+                TokenFile(owner: context?.name ?? cluster, origin: "\(cluster)\n\(line)"))
+            credentials = Credentials(kind: .command { try await source.token(otherThan: $0) })
+            return
+        }
         credentials = try Self.credentials(
             user: flags.user ?? "", password: flags.password ?? "", token: flags.authJwtToken ?? "")
     }

@@ -18,6 +18,14 @@ enum Terminal {
         return SettingText.trimmed(line)
     }
 
+    /// Asks on standard error. Anything but a yes is a no.
+    static func confirm(_ question: String) -> Bool {
+        var output = Output()
+        output.errorText("\(question) [y/N] ")
+        output.flush()
+        return ["y", "yes"].contains(SettingText.trimmed(readLine()).lowercased())
+    }
+
     /// Reads from the terminal from now on, if the process has one.
     static func attachInput() {
         let descriptor = open("/dev/tty", O_RDONLY | O_CLOEXEC)

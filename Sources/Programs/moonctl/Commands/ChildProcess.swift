@@ -22,7 +22,7 @@ enum ChildProcess {
     ) async -> Failure? {
         guard let name = words.first else { return nil }
         var process = pid_t()
-        let status = spawn(&process, words, environment(adding: variables), descriptors)
+        let status = spawn(&process, words, adding: variables, descriptors)
         if status != 0 {
             let reason = String(cString: strerror(status)).lowercased()
             return Failure(reason: "exec: \(GoText.quote(name)): \(reason)", code: 1)
@@ -45,14 +45,19 @@ enum ChildProcess {
         Interruption.stopForwarding()
         var result: Int32 = 0
         while waitpid(process, &result, 0) < 0, errno == EINTR {}
+        return failure(ofWaitStatus: result)
+    }
+
+    static func failure(ofWaitStatus result: Int32) -> Failure? {
         let signal = result & 0x7F
         if signal != 0 { return Failure(reason: "signal: \(signal)", code: 128 + signal) }
         let code = (result >> 8) & 0xFF
         return code == 0 ? nil : Failure(reason: "exit status \(code)", code: code)
     }
 
-    private static func spawn(
-        _ process: inout pid_t, _ words: [[UInt8]], _ environment: [[UInt8]], _ descriptors: [Int32: Int32]
+    /// Returns 0, or the number of an error. The caller reaps the process.
+    static func spawn(
+        _ process: inout pid_t, _ words: [[UInt8]], adding variables: [String], _ descriptors: [Int32: Int32]
     ) -> Int32 {
         var actions = posix_spawn_file_actions_t()
         var attributes = posix_spawnattr_t()
@@ -73,7 +78,7 @@ enum ChildProcess {
         posix_spawnattr_setsigdefault(&attributes, &ignored)
         posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF))
         return withPointers(words) { arguments in
-            withPointers(environment) { environment in
+            withPointers(environment(adding: variables)) { environment in
                 posix_spawnp(
                     &process, String(decoding: words[0], as: UTF8.self), &actions, &attributes, arguments, environment)
             }

@@ -3,6 +3,8 @@ import Moonraft
 import MoonraftText
 
 extension GlobalOptions {
+    private var hasTokenCommand: Bool { if case .command = credentials?.kind { true } else { false } }
+
     /// A channel that tries the endpoints in their order.
     ///
     /// - Parameter waits: whether calls go on trying until their timeout while no endpoint accepts a connection.
@@ -14,16 +16,8 @@ extension GlobalOptions {
         configuration.keepaliveTime = keepaliveTime > .zero ? keepaliveTime : .maxWait
         configuration.keepaliveTimeout = keepaliveTimeout > .zero ? keepaliveTimeout : .maxWait
         configuration.waitsForConnection = waits
-        if usesLogin {
-            var anonymous = self
-            anonymous.usesLogin = false
-            configuration.credentials = loginFile?.credentials { [anonymous] in
-                SignOnClient(channel: anonymous.channel(to: endpoints))
-            }
-        } else {
-            // The credentials of a command line cannot change.
-            configuration.credentialsGracePeriod = .zero
-        }
+        // Other credentials of a command line cannot change.
+        if !hasTokenCommand { configuration.credentialsGracePeriod = .zero }
         configuration.shufflesEndpoints = false
         configuration.userAgent = Program.name
         var logger = Logger(label: Program.name, factory: StreamLogHandler.standardError(label:))

@@ -1,75 +1,81 @@
+import CMoonraftCurl
 import Moonraft
-import MoonraftHTTPClient
-import NIOCore
-import NIOHTTP1
+import NIOPosix
+import Synchronization
 
-/// Sends HTTP requests to one endpoint, one at a time. It keeps its connection, because a TLS handshake costs far more
-/// than a request.
-final class HTTPExchange {
+/// Sends HTTP requests to one endpoint with libcurl, one at a time. It keeps its connection, because a TLS handshake
+/// costs far more than a request.
+final class HTTPExchange: Sendable {
     struct Response {
         let status: Int
         let body: [UInt8]
     }
 
-    private typealias Connection = (channel: any Channel, http: HTTPClientConnection)
-
     /// Far more than any response of the node.
     private static let maxResponseBytes = 16 << 20
 
     private let endpoint: Endpoint
-    private let dialer: Dialer
-    private var idle: Connection?
+    private let tls: TLSOptions?
+    private let curl = Mutex(moonraft_curl_create())
 
+    /// - Parameter tls: with files as its sources.
     init(_ endpoint: Endpoint, tls: TLSOptions?) {
         self.endpoint = endpoint
-        dialer = Dialer(tls: tls)
+        self.tls = tls
     }
 
-    deinit { idle?.channel.close(promise: nil) }
+    deinit { curl.withLock { if let curl = $0 { moonraft_curl_free(curl) } } }
 
     /// Sends a request and reads the whole response. The content type proves to the node that the
     /// request does not come from a browser.
-    /// - Parameters:
-    ///   - token: the user's, for pages that need one.
-    ///   - timeout: for connecting, and then for the response.
+    /// - Parameter token: the user's, for pages that need one.
     func send(
         _ method: String, _ path: String, body: [UInt8] = [], contentType: String = "application/json",
         token: String? = nil, timeout: Duration
     ) async throws(ConnectError) -> Response {
-        var headers: HTTPHeaders = [
-            "Host": endpoint.authority, "User-Agent": Program.name, "Content-Type": contentType,
-            "Content-Length": "\(body.count)",
-        ]
-        if let token { headers.add(name: "Authorization", value: token) }
-        let head = HTTPRequestHead(version: .http1_1, method: HTTPMethod(rawValue: method), uri: path, headers: headers)
-        var connection = idle.take().flatMap { $0.channel.isActive ? $0 : nil }
+        let headers =
+            ["Host: \(endpoint.authority)", "User-Agent: \(Program.name)", "Content-Type: \(contentType)", "Expect:"]
+            + (token.map { ["Authorization: \($0)"] } ?? [])
+        let milliseconds = max(Int(min(timeout, .maxWait) / .milliseconds(1)), 1)
         do {
-            let open = if let connection { connection } else { try await connect(timeout: timeout) }
-            connection = open
-            let promise = open.channel.eventLoop.makePromise(of: HTTPClientConnection.Response.self)
-            let timer = open.channel.eventLoop.scheduleTask(in: TimeAmount(timeout)) {
-                promise.fail(ConnectError("no response within \(GoDuration.text(timeout))"))
+            return try await NIOThreadPool.singleton.runIfActive {
+                try self.curl.withLock { curl in
+                    guard let curl else { throw ConnectError("libcurl cannot start") }
+                    for header in headers { moonraft_curl_add_header(curl, header) }
+                    moonraft_curl_limit_time(curl, milliseconds, 0)
+                    let response = moonraft_curl_send(
+                        curl, method, self.route(curl) + path, body, body.count, Self.maxResponseBytes,
+                        milliseconds / 1000 + 1)
+                    guard response.status != 0 else { throw ConnectError(String(cString: response.error)) }
+                    let bytes = UnsafeRawBufferPointer(start: response.body, count: response.count)
+                    return Response(status: response.status, body: Array(bytes))
+                }
             }
-            defer { timer.cancel() }
-            open.channel.eventLoop.execute {
-                open.http.send(head, body: ByteBuffer(bytes: body)) { promise.completeWith($0) }
-            }
-            let response = try await promise.futureResult.get()
-            idle = open
-            return Response(status: Int(response.head.status.code), body: response.body)
         } catch {
-            connection?.channel.close(promise: nil)
             throw ConnectError(error).at(endpoint)
         }
     }
 
-    private func connect(timeout: Duration) async throws -> Connection {
-        try await dialer.connect(to: endpoint, applicationProtocol: "http/1.1", timeout: timeout) { channel in
-            channel.eventLoop.makeCompletedFuture {
-                let http = HTTPClientConnection(maxResponseBytes: Self.maxResponseBytes)
-                try channel.pipeline.syncOperations.addHandlers(http.makeHandlers())
-                return (channel, http)
-            }
+    /// Makes the next request connect as the calls of the library do, and returns the origin of its URL.
+    private func route(_ curl: OpaquePointer) -> String {
+        moonraft_curl_bypass_proxy(curl)
+        switch endpoint.address {
+        case .tcp: moonraft_curl_connect_to(curl, endpoint.authority)
+        case .unix(let path): moonraft_curl_connect_to_socket(curl, path)
         }
+        guard endpoint.usesTLS(hasOptions: tls != nil) else { return "http://\(endpoint.authority)" }
+        if case .file(let authorities) = tls?.trustRoots {
+            moonraft_curl_trust_only(curl, authorities, nil)
+        } else if environment("SSL_CERT_FILE") != nil || environment("SSL_CERT_DIR") != nil {
+            // libcurl does not read OpenSSL's variables.
+            moonraft_curl_trust_only(curl, environment("SSL_CERT_FILE"), environment("SSL_CERT_DIR"))
+        }
+        if case .file(let chain) = tls?.identity?.certificateChain, case .file(let key) = tls?.identity?.privateKey {
+            moonraft_curl_identify(curl, chain, key)
+        }
+        if tls?.insecureSkipVerify == true { moonraft_curl_skip_verification(curl) }
+        if let name = tls?.serverName { return "https://\(name)" }
+        if case .unix = endpoint.address { return "https://\(endpoint.host)" }
+        return "https://\(endpoint.authority)"
     }
 }

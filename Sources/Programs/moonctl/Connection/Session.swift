@@ -14,10 +14,10 @@ final class Session: Sendable {
     /// - Parameter fallback: the user if the options name none.
     init(
         _ command: some ClientCommand, printing report: (any Report.Type)?,
-        user fallback: Credentials? = nil, valuesOnly: Bool = false, isAnonymous: Bool = false
+        user fallback: Credentials? = nil, valuesOnly: Bool = false
     ) throws(CommandError) {
-        var options = try GlobalOptions(command.global, isAnonymous: isAnonymous)
-        if !options.usesLogin { options.credentials = options.credentials ?? fallback }
+        var options = try GlobalOptions(command.global)
+        options.credentials = options.credentials ?? fallback
         self.options = options
         style = OutputStyle(
             isHex: options.isHex, valuesOnly: valuesOnly, namesObjects: Palette.output.isTerminal && !Program.isEtcdctl)
@@ -25,7 +25,7 @@ final class Session: Sendable {
         channel = options.channel(to: try Self.parse(options.endpoints), waits: Program.isEtcdctl)
         try report?.require(options.format)
         if type(of: command).isDangerous, let context = options.context {
-            let user = context.user.isEmpty || options.usesLogin ? "" : ", as \(context.user)"
+            let user = context.user.isEmpty ? "" : ", as \(context.user)"
             warn(Palette.errors.paint("Context \(context.name)", .bold) + ": \(context.place)\(user)")
         }
     }

@@ -1,6 +1,7 @@
 import Moonraft
 import MoonraftGoText
 import MoonraftTOML
+import MoonraftText
 
 /// How to reach one cluster: some of the global flags, under a name.
 struct ClusterContext: Equatable, Sendable {
@@ -9,7 +10,7 @@ struct ClusterContext: Equatable, Sendable {
     /// of no use.
     static let groups: [[String]] = [
         ["endpoints", "discovery-srv", "discovery-srv-name", "insecure-discovery"],
-        ["user", "password", "auth-jwt-token"],
+        ["user", "password", "auth-jwt-token", "token-command"],
         ["cert", "key"],
         ["cacert", "insecure-skip-tls-verify"],
         ["insecure-transport"],
@@ -38,6 +39,8 @@ struct ClusterContext: Equatable, Sendable {
 
     /// The user without the password.
     var user: String { values["user"]?.split(separator: ":").first.map(String.init) ?? "" }
+
+    var tokenCommand: String { values["token-command"] ?? "" }
 
     var hasSecrets: Bool { !Self.secrets.isDisjoint(with: values.keys) || values["user"]?.contains(":") == true }
 
@@ -81,7 +84,9 @@ struct ClusterContext: Equatable, Sendable {
             case .array(let items):
                 let texts = items.compactMap(\.string)
                 guard texts.count == items.count else { fallthrough }
-                values[key] = texts.joined(separator: ",")
+                values[key] =
+                    key == "token-command"
+                    ? texts.map(ShellWord.quoted).joined(separator: " ") : texts.joined(separator: ",")
             default:
                 throw ConfigurationError(location: value.location, message: "\(key) cannot be \(value.typeName)")
             }
@@ -97,7 +102,8 @@ struct ClusterContext: Equatable, Sendable {
             let shown =
                 switch key {
                 case "endpoints": "[" + endpoints.map(TOMLText.quoted).joined(separator: ", ") + "]"
-                case _ where key.hasPrefix("insecure"): value
+                // Any other text could add lines to the file.
+                case _ where key.hasPrefix("insecure") && ["true", "false"].contains(value): value
                 default: TOMLText.quoted(value)
                 }
             text += "\(key) = \(shown)\n"

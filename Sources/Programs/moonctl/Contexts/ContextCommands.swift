@@ -82,6 +82,8 @@ struct ContextCommands: AsyncParsableCommand {
                   # A cluster with TLS and a user
                   moonctl context add prod --endpoints=https://10.0.0.1:2379,https://10.0.0.2:2379 --cacert=ca.pem \
                 --user=root
+                  # With tokens from an identity provider
+                  moonctl context add work --endpoints=https://10.0.0.1:2379 --token-command='oidc-token work'
                 """)
 
         @Argument(help: "The name of the context.") var name: RawArgument
@@ -95,7 +97,7 @@ struct ContextCommands: AsyncParsableCommand {
                 throw .badArguments("context add command needs --endpoints or --discovery-srv")
             }
             let values = global.values.filter { ClusterContext.groups.joined().contains($0.key) }
-            try await store([ClusterContext(name: name, values: values)], replacing: replace)
+            try store([ClusterContext(name: name, values: values)], replacing: replace)
         }
     }
 
@@ -110,6 +112,7 @@ struct ContextCommands: AsyncParsableCommand {
 
         @Argument(help: "A file of contexts.", completion: .file()) var file: RawArgument
         @Flag(help: "Replace existing contexts with the same names.") var replace = false
+        @Flag(help: "Do not ask before adding a context that runs a command.") var allowTokenCommand = false
         @OptionGroup(title: "Global options") var global: GlobalFlags
 
         func run() async throws(CommandError) {
@@ -118,7 +121,23 @@ struct ContextCommands: AsyncParsableCommand {
             guard !contexts.isEmpty, contexts.allSatisfy({ !$0.name.isEmpty && !$0.place.isEmpty }) else {
                 throw CommandError(.error, "\(file.text): expected [context.NAME] tables with endpoints")
             }
-            try await store(contexts, replacing: replace)
+            for context in contexts where !context.tokenCommand.isEmpty && !allowTokenCommand { try confirm(context) }
+            try store(contexts, replacing: replace)
+        }
+
+        /// Also asks about a command that the user already has, because its tokens may now go to other servers.
+        private func confirm(_ context: ClusterContext) throws(CommandError) {
+            let (name, place) = (TerminalText.escaped(context.name.utf8), TerminalText.escaped(context.place.utf8))
+            var output = Output()
+            output.error("The context \(name) runs this command as you, and sends its output to \(place):")
+            output.error("  " + TerminalText.escaped(context.tokenCommand.utf8))
+            output.flush()
+            guard isatty(STDIN_FILENO) == 1 else {
+                throw CommandError(
+                    .error, "nothing was imported",
+                    hint: "There is no terminal to ask. If you trust the command, add --allow-token-command.")
+            }
+            guard Terminal.confirm("Allow it?") else { throw CommandError(.error, "nothing was imported") }
         }
     }
 
@@ -138,8 +157,8 @@ struct ContextCommands: AsyncParsableCommand {
             let name = name.text
             let path = try lockedPath()
             var file = try ContextFile.read(path)
-            guard let context = file[name] else { throw ContextChoice.unknown(name, file) }
-            try await LoginFile(context: name, place: context.place)?.remove()
+            guard file[name] != nil else { throw ContextChoice.unknown(name, file) }
+            try TokenFile.remove(of: name)
             let wasInUse = file.current == name
             file.remove(name)
             try file.write(path)
@@ -161,7 +180,7 @@ struct ContextCommands: AsyncParsableCommand {
     }
 
     /// Adds all of the contexts, or none. The user's first context is used at once.
-    private static func store(_ contexts: [ClusterContext], replacing: Bool) async throws(CommandError) {
+    private static func store(_ contexts: [ClusterContext], replacing: Bool) throws(CommandError) {
         let path = try lockedPath()
         let before = try ContextFile.read(path)
         var file = before
@@ -173,9 +192,7 @@ struct ContextCommands: AsyncParsableCommand {
             file.set(try checked(context))
             if file.contexts.count == 1 { file.current = context.name }
         }
-        for old in contexts.compactMap({ before[$0.name] }) {
-            try await LoginFile(context: old.name, place: old.place)?.remove()
-        }
+        for context in contexts { try TokenFile.remove(of: context.name) }
         try file.write(path)
         for context in contexts {
             let hint = file.current == context.name ? "" : ". To use it: moonctl context use \(context.name)"

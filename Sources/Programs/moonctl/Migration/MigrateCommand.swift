@@ -65,6 +65,7 @@ struct MigrateCommand: ClientCommand {
         source.global.endpoints = endpoints
         // Empty and not nil, so the environment does not set them.
         source.global.authJwtToken = ""
+        source.global.tokenCommand = ""
         source.global.context = ""
         source.global.discoverySrv = ""
         source.global.user = fromUser ?? ""

@@ -306,10 +306,7 @@ struct UndoCommand: ClientCommand {
         guard isatty(STDIN_FILENO) == 1 else {
             throw CommandError(.error, "nothing was written", hint: "Add --yes, because there is no terminal to ask.")
         }
-        var output = Output()
-        output.errorText("Write these changes? [y/N] ")
-        output.flush()
-        guard ["y", "yes"].contains(SettingText.trimmed(Terminal.readLine()).lowercased()) else {
+        guard Terminal.confirm("Write these changes?") else {
             throw CommandError(.error, "nothing was written")
         }
     }

@@ -8,13 +8,11 @@ import MoonraftStateMachine
 import MoonraftWire
 
 extension Method {
-    /// Whether the method needs a user while authentication is on. As in etcd, four never do. The others
-    /// belong to logins.
+    /// Whether the method needs a user while authentication is on. As in etcd, four never do. An emergency
+    /// diagnosis checks the password itself.
     var needsUser: Bool {
         switch self {
-        case .authStatus, .authenticate, .healthCheck, .healthWatch, .emergencyDiagnose, .loginProviders,
-            .loginExchange:
-            false
+        case .authStatus, .authenticate, .healthCheck, .healthWatch, .emergencyDiagnose: false
         default: true
         }
     }

@@ -29,6 +29,10 @@ final class Gateway {
         guard path.context.options.http.mayCall(request) else {
             return reject(RPCStatus(.permissionDenied, "moonraft: this origin is not in clients.cors"), responder)
         }
+        guard path.context.options.http.maySendAuthorization(request) else {
+            let message = "moonraft: while the console is on, clients.cors must name an origin that sends Authorization"
+            return reject(RPCStatus(.permissionDenied, message), responder)
+        }
         if request.method == "GET", request.header("upgrade")?.lowercased() == "websocket" {
             return upgrade(route, request, loop, responder)
         }

@@ -122,8 +122,6 @@ struct GatewayRoute {
             .pluginGetPiece, Moonraftpb_PluginGetPieceRequest.self, Moonraftpb_PluginGetPieceResponse.self),
         "plugins/activate": Self(
             .pluginActivate, Moonraftpb_PluginActivateRequest.self, Moonraftpb_PluginActivateResponse.self),
-        "signon/providers": Self(.loginProviders, Moonraftpb_ProvidersRequest.self, Moonraftpb_ProvidersResponse.self),
-        "signon/exchange": Self(.loginExchange, Moonraftpb_ExchangeRequest.self, Moonraftpb_ExchangeResponse.self),
         "signon/whoami": Self(.whoAmI, Moonraftpb_WhoAmIRequest.self, Moonraftpb_WhoAmIResponse.self),
         "console/viewer": Self(
             .consoleViewer, Moonraftpb_ConsoleViewerRequest.self, Moonraftpb_ConsoleViewerResponse.self),

@@ -18,6 +18,13 @@ extension HTTPAccess {
         return origins.contains(origin) || Self.isOwnPage(request)
     }
 
+    /// Whether the header `Authorization` of a request can be trusted. A proxy in front of the console adds the user's
+    /// token to every request of the browser, also to those that a page of another site has caused.
+    func maySendAuthorization(_ request: HTTPRequest) -> Bool {
+        guard hasConsole, let origin = request.header("origin") else { return true }
+        return request.header("authorization") == nil || origins.contains(origin) || Self.isOwnPage(request)
+    }
+
     /// Whether a request comes from a page of this server, or from no page at all.
     static func isOwnPage(_ request: HTTPRequest) -> Bool {
         guard let origin = request.header("origin") else { return true }

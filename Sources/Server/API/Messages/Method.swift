@@ -26,7 +26,7 @@ enum Method: Int, CaseIterable {
         pluginRunJob
     case importData
     case consoleFigures, consoleActivity, consoleViewer
-    case loginProviders, loginExchange, whoAmI
+    case whoAmI
     case call
     case settingsShow, settingsHistory, settingsDiff, settingsApply
     case dryRun, history, usage, auditSearch, memberPlugins, scan, diagnose, emergencyDiagnose
@@ -57,7 +57,7 @@ enum Method: Int, CaseIterable {
         case .settingsShow, .settingsHistory, .settingsDiff, .settingsApply: "moonraftpb.Settings"
         case .importData: "moonraftpb.Migration"
         case .consoleFigures, .consoleActivity, .consoleViewer: "moonraftpb.Console"
-        case .loginProviders, .loginExchange, .whoAmI: "moonraftpb.SignOn"
+        case .whoAmI: "moonraftpb.SignOn"
         case .dryRun, .history, .usage, .auditSearch, .memberPlugins, .scan, .diagnose, .emergencyDiagnose:
             "moonraftpb.Inspection"
         case .sinkStatus, .sinkTest, .sinkDeadLetters, .sinkReplay: "moonraftpb.Sinks"
@@ -133,8 +133,6 @@ enum Method: Int, CaseIterable {
         case .consoleFigures: "Figures"
         case .consoleActivity: "Activity"
         case .consoleViewer: "Viewer"
-        case .loginProviders: "Providers"
-        case .loginExchange: "Exchange"
         case .whoAmI: "WhoAmI"
         case .settingsShow: "Show"
         case .settingsHistory: "History"
@@ -167,8 +165,8 @@ enum Method: Int, CaseIterable {
         }
     }
 
-    /// Whether a call waits for other clients or systems. Such calls are not reported as slow.
-    var waitsForOthers: Bool { self == .lock || self == .campaign || self == .loginExchange }
+    /// Whether a call waits for other clients. Such calls are not reported as slow.
+    var waitsForOthers: Bool { self == .lock || self == .campaign }
 
     /// Whether a call asks all members. Such calls are not reported as slow either.
     var asksAllMembers: Bool {
@@ -199,7 +197,7 @@ enum Method: Int, CaseIterable {
     var isServedByLearner: Bool {
         switch self {
         case .status, .snapshot, .range, .consoleFigures, .consoleActivity, .consoleViewer, .usage, .pluginStatus,
-            .pluginReload, .diagnose, .emergencyDiagnose, .loginProviders, .loginExchange, .whoAmI:
+            .pluginReload, .diagnose, .emergencyDiagnose, .whoAmI:
             true
         default: false
         }
@@ -212,7 +210,7 @@ enum Method: Int, CaseIterable {
         case .importData, .hashKV, .authenticate, .authStatus, .healthCheck, .healthWatch, .status, .alarm, .defragment,
             .moveLeader, .downgrade, .memberAdd, .memberRemove, .memberUpdate, .memberPromote, .memberList,
             .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece, .pluginStatus, .pluginReload,
-            .consoleFigures, .consoleViewer, .diagnose, .emergencyDiagnose, .loginProviders, .loginExchange, .whoAmI:
+            .consoleFigures, .consoleViewer, .diagnose, .emergencyDiagnose, .whoAmI:
             true
         default: false
         }

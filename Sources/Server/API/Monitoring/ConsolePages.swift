@@ -45,10 +45,16 @@ enum ConsolePages {
         }
         // The files use relative links, which need the trailing slash.
         guard let path else { return responder.respond(308, headers: [("Location", "console/")]) }
-        guard let file = files[path] else {
+        guard let file = path == "has-token" ? hasToken(request) : files[path] else {
             return responder.respond(
                 404, headers: [("Content-Type", "text/plain; charset=utf-8")], body: Array("404 page not found\n".utf8))
         }
         responder.respond(200, headers: headers + [("Content-Type", file.type)], body: file.body)
+    }
+
+    /// Tells the console whether a proxy adds a bearer token to its requests. A page cannot see that itself.
+    private static func hasToken(_ request: HTTPRequest) -> File {
+        let isPresent = request.header("authorization")?.hasPrefix("Bearer ") == true
+        return File(type: "application/json", body: Array("\(isPresent)".utf8))
     }
 }

@@ -52,7 +52,7 @@ extension Method {
             .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece, .pluginStatus, .pluginReload,
             .importData, .dryRun, .history, .usage, .auditSearch, .memberPlugins, .pluginRunJob, .scan, .diagnose,
             .emergencyDiagnose, .listHoldings, .endHolding, .sinkStatus, .sinkTest, .sinkDeadLetters, .sinkReplay,
-            .loginProviders, .loginExchange, .whoAmI:
+            .whoAmI:
             nil
         }
     }

@@ -107,7 +107,7 @@ extension Method {
         switch self {
         case .range, .rangeStream, .put, .deleteRange, .txn, .watch, .leaseGrant, .leaseTimeToLive, .leaseLeases, .lock,
             .campaign, .proclaim, .leader, .observe, .call, .dryRun, .history, .usage, .scan, .snapshot, .importData,
-            .authenticate, .emergencyDiagnose, .loginProviders, .loginExchange, .whoAmI:
+            .authenticate, .emergencyDiagnose, .whoAmI:
             false
         default: true
         }

@@ -1,6 +1,6 @@
 // Starts the console: login, streams, and the change between views.
 
-import { call, session, Stream } from "./gateway.js";
+import { call, session, Stream, userOf } from "./gateway.js";
 import { connectionFlags } from "./command.js";
 import { cluster } from "./cluster.js";
 import { diagnosis } from "./diagnosis.js";
@@ -15,7 +15,6 @@ import { forgetKeys, openKeys } from "./keys.js";
 import { showLoad } from "./load.js";
 import { showOperations } from "./operations.js";
 import { forgetPlugins, openPlugins } from "./plugins.js";
-import { finishSignOn, providerButtons } from "./signon.js";
 import { openUndo } from "./undo.js";
 import { forgetUsage, openUsage } from "./usage.js";
 import { forgetUsers, openUsers } from "./users.js";
@@ -26,6 +25,7 @@ const openers = { overview: showOverview, load: showLoad, clients: openClients, 
 const views = Object.keys(openers);
 /** These show the diagnosis, so they also work without a quorum. */
 const diagnosisViews = ["overview", "load"];
+const proxyRejected = "The cluster does not accept the token that the proxy sends. Reload the page; the member's log says why.";
 /** The user whose data the views hold. Its text in an editor survives the end of its session. */
 let lastUser;
 let connection = "connecting";
@@ -188,7 +188,7 @@ async function enter() {
   byID("tls").hidden = location.protocol !== "https:";
   setText(byID("user"), session.user ?? "");
   setText(byID("sign"), session.user ? "Sign out" : "Sign in");
-  byID("sign").hidden = false;
+  byID("sign").hidden = session.source === "proxy";
   if (!session.emergency) figures.start();
   showView();
 }
@@ -211,14 +211,15 @@ function leave(text = "") {
   for (const view of views) byID(view).hidden = true;
   byID("login").hidden = false;
   byID("back").hidden = !isOpenToAll;
-  const report = (problem) => setText(document.querySelector("#login .problem"), problem);
-  report(text);
-  providerButtons(report).then((buttons) => byID("providers").replaceChildren(...buttons));
+  setText(document.querySelector("#login-form .problem"), text);
+  setText(document.querySelector("#token-form .problem"), "");
   byID("login-form").elements.user.focus();
 }
 
 session.onExpired = () => {
-  if (byID("login").hidden) leave(session.user ? "The session has ended. Please sign in again." : "");
+  if (!byID("login").hidden) return;
+  if (session.source === "proxy") leave(proxyRejected);
+  else leave(session.user ? "The session has ended. Please sign in again." : "");
 };
 
 byID("sign").addEventListener("click", () => {
@@ -247,25 +248,49 @@ async function signIn(name, password) {
   }
 }
 
-byID("login-form").addEventListener("submit", async (event) => {
-  event.preventDefault();
-  const form = event.target;
-  const [name, password] = [form.elements.user.value, form.elements.password.value];
+async function checkToken(token) {
+  // The characters that the name of a WebSocket's protocol may have.
+  if (!/^[\w!#$%&'*+.^`|~-]+$/.test(token)) throw new Error("A browser cannot send this token. Enter it as the password of any name.");
+  const user = await userOf(token).catch((error) => {
+    if (!error.needsLogin) throw error;
+  });
+  if (!user) throw new Error("The cluster does not accept this token; the member's log says why.");
+  return user;
+}
+
+/** `begin` gets the fields of the form, and begins a session. The field named `secret` gets the focus if it fails. */
+function handleLogin(form, secret, begin) {
   const problem = form.querySelector(".problem");
   const button = form.querySelector("button");
-  problem.textContent = "";
-  button.disabled = true;
-  try {
-    session.begin(name, await signIn(name, password));
-    form.reset();
-    enter();
-  } catch (error) {
-    problem.textContent = error.message;
-    form.elements.password.focus();
-  } finally {
-    button.disabled = false;
-  }
+  form.addEventListener("submit", async (event) => {
+    event.preventDefault();
+    problem.textContent = "";
+    button.disabled = true;
+    try {
+      await begin(Object.fromEntries(new FormData(form)));
+      form.reset();
+      enter();
+    } catch (error) {
+      problem.textContent = error.message;
+      form.elements[secret].focus();
+    } finally {
+      button.disabled = false;
+    }
+  });
+}
+
+handleLogin(byID("login-form"), "password", async ({ user, password }) => session.begin(user, await signIn(user, password)));
+handleLogin(byID("token-form"), "token", async (fields) => {
+  const token = fields.token.trim().replace(/^Bearer\s+/, "");
+  session.begin(await checkToken(token), { token, source: "pasted" });
 });
+
+/** A page cannot see the headers that a proxy adds to its requests, so the member says whether they have a token. */
+async function followProxy() {
+  const hasToken = await fetch("has-token").then((response) => response.json()).catch(() => false);
+  if (hasToken === true) session.begin(await userOf(), { source: "proxy" });
+  else if (session.source === "proxy") session.end();
+}
 
 // MARK: Start
 
@@ -284,12 +309,13 @@ function prepareTables() {
 async function start() {
   prepareTables();
   addEventListener("hashchange", showView);
-  try {
-    await finishSignOn();
-  } catch (error) {
-    return leave(error.message);
-  }
   if (session.emergency) return enter();
+  try {
+    await followProxy();
+  } catch (error) {
+    return leave(error.needsLogin ? proxyRejected : error.message);
+  }
+  if (session.source === "proxy") return enter();
   try {
     const status = await call("auth/status");
     // Plugins can ask for a user, too, so there is a way to sign in anyway.

@@ -18,7 +18,7 @@ export const connectionFlags = {
 };
 
 /**
- * A command for this cluster and this user. It asks for the password, or relies on `moonctl login`.
+ * A command for this cluster and this user. It asks for the password, or relies on the token command of a context.
  *
  * @param {string} words the command and its flags, already quoted
  * @param {(string|Uint8Array)[]} names its arguments
@@ -26,7 +26,7 @@ export const connectionFlags = {
 export function moonctl(words, names = [], endpoints = location.origin) {
   if (names.some((name) => typeof name !== "string" && name.includes(0))) return "# A shell cannot pass a key with a zero byte.";
   const quoted = names.map((name) => (typeof name === "string" ? quote(name) : quoteBytes(name)));
-  const flags = [`--endpoints=${quote(endpoints)}`, connectionFlags.text, session.user && !session.issuer && `--user=${quote(session.user)}`].filter(Boolean);
+  const flags = [`--endpoints=${quote(endpoints)}`, connectionFlags.text, session.user && !session.source && `--user=${quote(session.user)}`].filter(Boolean);
   const hasDash = quoted.some((word) => /^(\$?')?-/.test(word));
   // Flags follow the arguments, which are more interesting.
   const [, name, own] = words.match(/^(.*?)(?: (--.*))?$/s);

@@ -45,9 +45,9 @@ export const session = {
   /** Called when the server no longer accepts the token. */
   onExpired: () => {},
 
-  /** `issuer` and `refreshToken` belong to a token of an identity provider. */
-  begin(user, { token, emergency, issuer, refreshToken }) {
-    const state = { user, token, emergency, issuer, refreshToken };
+  /** `source` is "pasted", or "proxy" if a proxy adds the token to each request; nothing after a password. */
+  begin(user, { token, emergency, source }) {
+    const state = { user, token, emergency, source };
     Object.assign(this, state);
     sessionStorage.setItem(storageName, JSON.stringify(state));
   },
@@ -58,28 +58,6 @@ export const session = {
   },
 };
 
-/** The running renewal. Providers end a login whose refresh token is used twice. */
-let renewal;
-
-/** Whether the session has a newer token than the rejected one, or gets one. Throws if it may get one later. */
-async function renew(rejected) {
-  if (!session.refreshToken) return false;
-  if (session.token === rejected) await (renewal ??= refresh().finally(() => (renewal = undefined)));
-  return Boolean(session.token) && session.token !== rejected;
-}
-
-async function refresh() {
-  const { user, issuer, refreshToken } = session;
-  try {
-    const response = await send("signon/exchange", { issuer, refresh_token: refreshToken });
-    // The user may have signed out meanwhile.
-    if (response.error || session.refreshToken !== refreshToken) return;
-    session.begin(user, { token: response.id_token, issuer, refreshToken: response.refresh_token ?? refreshToken });
-  } catch (error) {
-    if (error.isTransient) throw error;
-  }
-}
-
 function failed(error) {
   if (error.needsLogin) session.onExpired(error);
   return error;
@@ -87,16 +65,16 @@ function failed(error) {
 
 /** Makes a call and returns the response. Numbers of 64 bits are texts in it, and fields that are zero are missing. */
 export async function call(path, message = {}) {
-  const { token } = session;
   try {
-    return await send(path, message, token).catch(async (error) => {
-      // A call with a rejected token has had no effect.
-      if (error.needsLogin && (await renew(token))) return send(path, message, session.token);
-      throw error;
-    });
+    return await send(path, message, session.token);
   } catch (error) {
     throw path === "auth/authenticate" ? error : failed(error);
   }
+}
+
+/** The name that the cluster knows for a token, or without one for the token of a proxy. It leaves the session alone. */
+export async function userOf(token) {
+  return (await send("signon/whoami", {}, token)).user;
 }
 
 async function send(path, message, token) {
@@ -169,7 +147,7 @@ export class Stream {
     clearTimeout(this.timer);
     this.timer = undefined;
     const socket = this.socket;
-    Object.assign(this, { socket: undefined, isOpen: false, hasUntriedToken: false });
+    Object.assign(this, { socket: undefined, isOpen: false });
     socket?.close();
   }
 
@@ -197,23 +175,17 @@ export class Stream {
         return socket.close();
       }
       if (this.attempts !== 0 || !this.isOpen) this.handlers.state?.("open");
-      Object.assign(this, { attempts: 0, isOpen: true, hasUntriedToken: false });
+      Object.assign(this, { attempts: 0, isOpen: true });
       this.handlers.message(message.result);
     });
     socket.addEventListener("close", async () => {
       if (this.socket !== socket) return;
       if (!error && !this.isOpen && this.attempts === 0) error = await refusal(this.path);
-      let isRenewed = false;
-      try {
-        // If the cluster rejects a new token too, another one would not help.
-        if (error?.needsLogin && !this.hasUntriedToken) isRenewed = await renew(token);
-      } catch (failure) {
-        error = failure;
-      }
       if (this.socket !== socket) return;
-      Object.assign(this, { socket: undefined, isOpen: false, hasUntriedToken: isRenewed });
-      if (isRenewed) this.connect();
-      else this.ended(error);
+      // The proxy gives the next connection a newer token. If that one is rejected at once, the session has ended.
+      const hasOutlivedToken = session.source === "proxy" && this.isOpen && error?.needsLogin;
+      Object.assign(this, { socket: undefined, isOpen: false });
+      this.ended(hasOutlivedToken ? undefined : error);
     });
   }
 

@@ -22,6 +22,11 @@ void moonraft_curl_identify(moonraft_curl *client, const char *certificate_file,
 void moonraft_curl_trust_only(moonraft_curl *client, const char *authorities_file, const char *authorities_directory);
 // Uses these addresses instead of asking DNS: "HOST:PORT:ADDRESS,ADDRESS".
 void moonraft_curl_resolve(moonraft_curl *client, const char *entry);
+// Connects to this "HOST:PORT" or socket, whatever the URL says. The certificate must still have the URL's host.
+void moonraft_curl_connect_to(moonraft_curl *client, const char *authority);
+void moonraft_curl_connect_to_socket(moonraft_curl *client, const char *path);
+// Accepts any certificate.
+void moonraft_curl_skip_verification(moonraft_curl *client);
 // Limits the whole request, and the wait for the response's body. The latter is checked about once a second.
 void moonraft_curl_limit_time(moonraft_curl *client, long total_milliseconds, long body_milliseconds);
 // Ignores the variables that name a proxy.

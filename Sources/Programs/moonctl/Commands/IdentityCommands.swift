@@ -8,7 +8,7 @@ struct WhoAmICommand: ClientCommand {
         commandName: "whoami", abstract: "Prints the user and the roles that the cluster sees.",
         discussion: """
             EXAMPLES:
-              # After `moonctl login`, or with any other credentials
+              # With a token, a password or a certificate
               moonctl auth whoami
             """)
 
