@@ -1,6 +1,6 @@
 # Everything a developer or an operator types. The work is done by scripts/, so that each can be read and run alone.
 
-.PHONY: run cluster moonctl build package image release publish site check-workflows check-library check test test-release test-long test-candidate test-upgrade test-parity test-clients test-programs test-kubernetes torture soak failover availability fuzz sim sim-long sim-mutations lint format bench proto docs screenshots clean
+.PHONY: run cluster moonctl build package image release publish site check-workflows check-library check test test-release test-long test-candidate test-parity test-clients test-programs test-kubernetes torture soak failover availability fuzz sim sim-long sim-mutations lint format bench proto docs screenshots clean
 
 # One member, or three, from the debug build. If `make build` has been run on the same sources, they use its programs.
 run:
@@ -87,11 +87,6 @@ test-candidate:
 	scripts/install-deps.sh
 	scripts/install-deps.sh --test
 	scripts/long-tests.py --candidate $(STAGES)
-
-# A rolling upgrade from a build of the previous release, and the way back.
-test-upgrade: build
-	scripts/install-deps.sh --test
-	scripts/test-upgrade.sh
 
 # The parity tests against etcd 3.5.1, then against the newest etcd that Debian has.
 test-parity:

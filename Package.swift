@@ -149,7 +149,7 @@ let package = Package(
         .target(
             name: "MoonraftStorage",
             dependencies: [
-                "CMoonraftLMDB", "CMoonraftLZ4", "CMoonraftSupport", "CMoonraftZstd", "MoonraftBase", "MoonraftDisk",
+                "CMoonraftLMDB", "CMoonraftLZ4", "CMoonraftSupport", "MoonraftBase", "MoonraftDisk",
                 "MoonraftKVCodec",
                 deque,
             ],

@@ -115,7 +115,6 @@ long_stage() {
         examples) scripts/test-examples.sh ;;
         library) scripts/test-library.sh --faults 600 ;;
         library-on-etcd) library_under_faults_of_etcd ;;
-        upgrade) scripts/test-upgrade.sh ;;
         planted-bugs) scripts/planted-bugs.py ;;
         model) scripts/test-model.sh ;;
         slow-end-to-end) slow_end_to_end ;;

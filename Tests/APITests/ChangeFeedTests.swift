@@ -169,7 +169,7 @@ import Testing
             let positions = FeedPositions(directory: directory, clusterID: served.node.clusterID)
             try positions.write([("ahead", 22), ("behind", 2), ("level", 3)])
             let deliveries = EventDeliveries(
-                node: served.node, shared: SharedFeeds(), sinkDirectory: directory, isFirstRun: false,
+                node: served.node, shared: SharedFeeds(), sinkDirectory: directory,
                 logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }, fatal: { fatalError($0) })
             let environment = PluginEnvironment(configurationDirectory: directory, sinkDirectory: directory)
             deliveries.begin(try EventHooks(PluginSet(environment: environment)), after: 2, cluster: PluginState())
@@ -201,7 +201,6 @@ import Testing
         try withNode { served in
             let deliveries = EventDeliveries(
                 node: served.node, shared: SharedFeeds(), sinkDirectory: served.node.options.dataDirectory,
-                isFirstRun: false,
                 logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }, fatal: { fatalError($0) })
             let arrivals: [(events: Int, lostByTheBus: Int)] = [(1024, 0), (1, 0), (0, 20), (300, 4000)]
             let totals = arrivals.map { arrival in

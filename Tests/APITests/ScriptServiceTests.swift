@@ -44,7 +44,6 @@ import Testing
             jobs.count.repairs = "each"
             """
         try withNode(plugin: (["admit_mutate"], Self.script), manifest: manifest, slowTime: .seconds(60)) { served in
-            try #require(eventually { served.node.status.featureLevel >= .version06 })
             try body(served)
         }
     }

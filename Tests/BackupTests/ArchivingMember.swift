@@ -206,10 +206,6 @@ final class ArchivingMember {
         get throws { try running().context.node.status.appliedIndex.load(ordering: .relaxed) }
     }
 
-    var featureLevel: FeatureLevel {
-        get throws { try running().context.node.status.featureLevel }
-    }
-
     var statistics: BackupStatistics {
         get throws { try running().context.statistics.withLock { $0 } }
     }

@@ -10,11 +10,10 @@ struct ClockStepTests {
     /// Writes "before", "wrong", "after" and "last", ten seconds apart, and archives them in one object. The clock is off for `wrongKeys`.
     ///
     /// - Returns: the true second of "wrong", which is revision 3.
-    private func archive(error: Int64, level: FeatureLevel, wrongKeys: Set<String> = ["wrong"]) throws -> (
+    private func archive(error: Int64, wrongKeys: Set<String> = ["wrong"]) throws -> (
         ArchivingMember, Int64
     ) {
-        let member = try ArchivingMember { $0.nodeOptions.replica.maxFeatureLevel = level }
-        try waitFor { try member.featureLevel == level }
+        let member = try ArchivingMember()
         try member.ship()
         try member.backUpIfDue()
         let second = member.second + 19
@@ -25,7 +24,7 @@ struct ClockStepTests {
             var entry = Command.encode(kind: .put, body: writer.bytes)
             Command.stamp(
                 &entry, second: member.second + (wrongKeys.contains(key) ? error : 0),
-                elapsed: level >= .version07 ? 10 : nil)
+                elapsed: 10)
             try member.apply(entry)
         }
         try member.ship()
@@ -33,25 +32,15 @@ struct ClockStepTests {
     }
 
     @Test(arguments: [600, -600] as [Int64]) func aStepOfTheClockHidesNoWrites(error: Int64) throws {
-        let (member, second) = try archive(error: error, level: .version07)
+        let (member, second) = try archive(error: error)
         try member.backUp()
         #expect(try member.store.keys(at: .time(second - 5)).keys.sorted() == ["before"])
         #expect(try member.store.keys(at: .time(second + 15)).keys.sorted() == ["after", "before", "wrong"])
         #expect(try member.store.timelineIDs().count == 1)
     }
 
-    @Test(
-        arguments: [(error: 600, distance: 15, "r2 or r4"), (-600, -5, "r2 or r3")]
-            as [(error: Int64, distance: Int64, String)])
-    func anArchiveOfLevel06NamesTheCandidates(error: Int64, distance: Int64, candidates: String) throws {
-        let (member, second) = try archive(error: error, level: .version06)
-        try member.backUp()
-        let failure = member.store.failure(at: .time(second + distance))
-        #expect(failure.contains("can mean \(candidates);"))
-    }
-
     @Test func aClockThatIsAheadUntilTheEndHidesNoWrites() throws {
-        let (member, second) = try archive(error: 600, level: .version07, wrongKeys: ["wrong", "after", "last"])
+        let (member, second) = try archive(error: 600, wrongKeys: ["wrong", "after", "last"])
         var options = member.store.reader().options
         options.wallClock = { second + 100 }
         let reader = ArchiveReader(member.store, options)

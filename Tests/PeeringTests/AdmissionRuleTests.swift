@@ -10,7 +10,7 @@ import Testing
 @testable import MoonraftReplica
 
 @Suite struct AdmissionRuleTests {
-    /// What member 2, of release 0.2.0, says to member 1; nil if it lets it in. Member 7 was removed.
+    /// What member 2 says to member 1; nil if it lets it in. Member 7 was removed.
     private func code(_ purpose: PeerPurpose = .messages, target: MemberID = 2, _ change: (inout PeerIdentity) -> Void)
         -> RejectionCode?
     {
@@ -29,8 +29,7 @@ import Testing
     }
 
     @Test func eachDifferenceHasItsCode() {
-        #expect(code { $0.productVersion = "0.1.0" } == nil && code { $0.productVersion = "0.0.9" } == .productVersion)
-        #expect(code { $0.lowestVersion = "0.2.0" } == nil && code { $0.lowestVersion = "0.2.1" } == .productVersion)
+        #expect(code { $0.productVersion = "9.0.0" } == nil, "the protocol version and the feature level decide")
         #expect(code { $0.clusterToken = "x" } == nil)
         #expect(
             code { $0.clusterID = 9 } == .clusterMismatch && code(.snapshot) { $0.clusterID = 9 } == .clusterMismatch)
@@ -52,13 +51,12 @@ import Testing
             } == .removed)
     }
 
-    @Test func aLookupNeedsNoIdsButAFittingReleaseAndToken() {
+    @Test func aLookupNeedsNeitherIdsNorTheToken() {
         #expect(
             code(.lookup, target: 0) {
                 $0.clusterID = 0
                 $0.memberID = 0
             } == nil)
-        #expect(code(.lookup) { $0.productVersion = "0.0.9" } == .productVersion)
         #expect(code(.lookup) { $0.clusterToken = "x" } == nil)
     }
 
@@ -77,8 +75,7 @@ import Testing
         }
         #expect(code { _ in } == nil && code(ownToken: "") { _ in } == nil)
         #expect(code { $0.memberID = 3 } == .targetMismatch && code { $0.clusterID = 9 } == .clusterMismatch)
-        #expect(
-            code { $0.clusterToken = "x" } == nil && code { $0.lowestVersion = "1.0.0" } == .productVersion)
+        #expect(code { $0.clusterToken = "x" } == nil)
     }
 
     @Test func anUnknownPeerCannotBreakOrFillTheLog() {

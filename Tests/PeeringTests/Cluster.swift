@@ -144,7 +144,7 @@ let clusterID: UInt64 = 0xcdf8_1819_4e3a_8c32
 func identity(_ id: MemberID) -> PeerIdentity {
     PeerIdentity(
         clusterID: clusterID, memberID: id, name: "n\(id)", peerURLs: ["http://127.0.0.1:\(id)"],
-        productVersion: "0.2.0", lowestVersion: "0.1.0", clusterToken: "token")
+        productVersion: "0.2.0", clusterToken: "token")
 }
 
 /// A port that the system gives to nobody else, but on which a transport can listen.

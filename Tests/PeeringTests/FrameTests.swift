@@ -77,7 +77,7 @@ private func frames(_ bytes: [UInt8], maxBytes: Int = 1 << 20) throws -> [(Frame
         var hello = Hello(
             purpose: .lookup, sender: sender, targetID: .max, members: [member, member])
         let bytes = hello.encoded()
-        #expect(Array(bytes[..<8]) == Array("MRPEER".utf8) + [1, 0])
+        #expect(Array(bytes[..<8]) == Array("MRPEER".utf8) + [2, 0])
         #expect(try decode(bytes) == hello)
         hello.rejection = Rejection(code: .busy, message: "later")
         #expect(try decode(hello.encoded(), isRejection: true) == hello)
@@ -92,7 +92,7 @@ private func frames(_ bytes: [UInt8], maxBytes: Int = 1 << 20) throws -> [(Frame
                 if let other = try? decode(flipped) { #expect((try? decode(other.encoded())) == other) }
             }
         }
-        #expect(throws: HelloError.protocolVersion(2)) { try decode(Array("MRPEER".utf8) + [2, 0]) }
+        #expect(throws: HelloError.protocolVersion(3)) { try decode(Array("MRPEER".utf8) + [3, 0]) }
         #expect(throws: HelloError.malformed) { try decode(Array(bytes[..<8])) }
         // A name that is not valid UTF-8.
         #expect(throws: HelloError.malformed) { try decode(Array(bytes[..<8]) + [8, 1, 0x2A, 1, 0xFF]) }
@@ -102,12 +102,6 @@ private func frames(_ bytes: [UInt8], maxBytes: Int = 1 << 20) throws -> [(Frame
 
     private func decode(_ bytes: [UInt8], isRejection: Bool = false) throws -> Hello {
         try bytes.withUnsafeBytes { try Hello(decoding: $0, isRejection: isRejection) }
-    }
-
-    @Test func versionsAreCompared() {
-        #expect(ReleaseVersion("0.10.0").map { $0 > ReleaseVersion("0.9.12")! } == true)
-        #expect(ReleaseVersion("1.2.3-rc.1") == ReleaseVersion("1.2.3+build"))
-        for text in ["", "1", "1.2", "1.2.3.4", "a.b.c", "1.-2.3", "1..3"] { #expect(ReleaseVersion(text) == nil) }
     }
 
     @Test func peerURLsAreRead() {

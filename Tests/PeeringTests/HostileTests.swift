@@ -50,9 +50,10 @@ import Testing
             ("a foreign handshake", frame(.hello, Array("something else".utf8)), "no Moonraft handshake"),
             (
                 "a later protocol", frame(.hello, Array("MRPEER".utf8) + [9, 0]),
-                "peer protocol version 9, this member speaks 1"
+                "peer protocol version 9, this member speaks 2"
             ),
-            ("a broken handshake", frame(.hello, Array("MRPEER".utf8) + [1, 0, 0xFF]), "malformed handshake"),
+            ("an older release", frame(.hello, Array("MRPEER".utf8) + [1, 0]), "runs a release before 0.8"),
+            ("a broken handshake", frame(.hello, Array("MRPEER".utf8) + [2, 0, 0xFF]), "malformed handshake"),
             ("another handshake", good + frame(.hello, Array("something else".utf8)), "a second Hello"),
             ("a wrong checksum", good + wrongChecksum, "wrong checksum"),
             (

@@ -6,11 +6,11 @@ import Testing
     @Test func aSlowNetworkIsNoWrongClock() {
         var clock = PeerClock()
         let offsets = [96, 97, 100, 101].map { second in
-            PeerClock.payload(ping: Array(1...8), wallTime: .seconds(second)).withUnsafeBytes { clock.receive($0) }
+            PeerClock.payload(ping: Array(1...8), wallTime: .seconds(second)).withUnsafeBytes { _ = clock.receive($0) }
             return clock.takeOffset(roundTrip: .seconds(3), wallTime: .seconds(100))
         }
         #expect(offsets == [.seconds(-1), .zero, .zero, .seconds(1)])
-        #expect(clock.takeOffset(roundTrip: .zero, wallTime: .zero) == nil, "release 0.6 sends no time")
+        #expect(clock.takeOffset(roundTrip: .zero, wallTime: .zero) == nil)
     }
 
     @Test func aDifferenceIsLoggedOnceUntilTheClocksAgree() {

@@ -68,12 +68,6 @@ import Testing
         try expect(.integrity(IntegrityMessage(from: 1, to: 2, body: .repairRequest(index: 5))), 43, [5])
     }
 
-    @Test(arguments: [32, 40, 41, 44] as [UInt8]) func theHashesOfEarlierReleasesAreIgnored(kind: UInt8) throws {
-        let bytes = [kind, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 4, 5]
-        let message = try bytes.withUnsafeBytes { try PeerMessage(decoding: $0) }
-        #expect(message == .integrity(IntegrityMessage(from: 1, to: 2, body: .obsolete)))
-    }
-
     @Test func errorsAndRejectionsKeepTheirNumbers() {
         let errors = """
             noLeader leaderChanged timedOut stopped tooManyRequests requestTooLarge timedOutByLeaderFailure notLeader \
@@ -82,19 +76,19 @@ import Testing
             """
         #expect((1...20).compactMap { NodeError(rawValue: $0).map { "\($0)" } }.joined(separator: " ") == errors)
         let rejections = """
-            malformed protocolVersion productVersion clusterMismatch targetMismatch \
+            malformed protocolVersion oldRelease clusterMismatch targetMismatch \
             unknownMember removed busy otherDirectory otherHistory waiting runsTwice otherCertificate
             """
         let codes = (1...15).compactMap { RejectionCode(rawValue: $0) }
         #expect(codes.map { "\($0)" }.joined(separator: " ") == rejections)
         #expect(codes.filter(\.concernsData) == [.otherDirectory, .otherHistory, .runsTwice])
         let reasons: [HandshakeRejection.Reason] = [.otherDirectory, .otherHistory, .oldRelease, .waiting]
-        #expect(reasons.map { RejectionCode($0) } == [.otherDirectory, .otherHistory, .productVersion, .waiting])
+        #expect(reasons.map { RejectionCode($0) } == [.otherDirectory, .otherHistory, .oldRelease, .waiting])
     }
 
     @Test func everyFieldOfAHelloHasItsNumber() throws {
         var sender = PeerIdentity(
-            clusterID: 2, memberID: 3, name: "e", peerURLs: ["f"], productVersion: "g", lowestVersion: "h",
+            clusterID: 2, memberID: 3, name: "e", peerURLs: ["f"], productVersion: "g",
             clusterToken: "i", plugins: ["t"])
         sender.feeds = ["u"]
         sender.rates = ["v"]
@@ -102,8 +96,8 @@ import Testing
         sender.run = 15
         sender.peerInfo.incarnation = 14
         sender.peerInfo.isWaiting = true
-        sender.peerInfo.supportedFeatureLevel = .version06
-        sender.peerInfo.maxFeatureLevel = .version05
+        sender.peerInfo.supportedFeatureLevel = FeatureLevel(number: 36)
+        sender.peerInfo.maxFeatureLevel = FeatureLevel(number: 35)
         sender.peerInfo.membershipIndex = 19
         let entry: [UInt8] = [8, 1, 16, 5]
         sender.peerInfo.incarnations = try #require(IncarnationTable([Format_Incarnation(serializedBytes: entry)]))
@@ -117,18 +111,14 @@ import Testing
         // The text of field 1 would be "a".
         func text(_ field: UInt8) -> [UInt8] { tag(field, 2) + [1, 0x60 + field] }
         let fields: [[UInt8]] = [
-            Array("MRPEER".utf8), [1, 0], number(1, 2), number(2, 2), number(3, 3), number(4, 4), text(5), text(6),
-            text(7), text(8), text(9), number(12, 10), text(13), number(14, 14), number(15, 15), number(16, 1),
-            tag(17, 2), [4], entry, number(18, 33), number(19, 19), text(20), text(21), text(22), text(23),
-            number(26, 1), number(37, 32),
+            Array("MRPEER".utf8), [2, 0], number(1, 2), number(2, 2), number(3, 3), number(4, 4), text(5), text(6),
+            text(7), text(9), number(12, 10), text(13), number(14, 14), number(15, 15), number(16, 1),
+            tag(17, 2), [4], entry, number(18, 36), number(19, 19), text(20), text(21), text(22), text(23),
+            number(37, 35),
         ]
         let bytes = fields.flatMap { $0 }
         #expect(hello.encoded() == bytes)
         #expect(try bytes.withUnsafeBytes { try Hello(decoding: $0, isRejection: true) } == hello)
-    }
-
-    @Test func release05IsToldThatItMayOpenAControlConnection() {
-        #expect(Hello(purpose: .messages, sender: identity(1), targetID: 2).encoded().suffix(3) == [24 << 3, 1, 1])
     }
 
     @Test func resumingASnapshotKeepsItsNumbers() {

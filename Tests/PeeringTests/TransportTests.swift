@@ -216,12 +216,6 @@ import Testing
                 "the cluster tokens are \"other\" and \"token\""
             ),
             (
-                { $0.productVersion = "0.0.9" }, true,
-                "product version mismatch: member 1 (n1) at http://127.0.0.1:1 has 0.0.9 and needs at least 0.1.0, this member (n2) has 0.2.0 and needs at least 0.1.0"
-            ),
-            ({ $0.lowestVersion = "0.3.0" }, true, "needs at least 0.3.0, this member (n2) has 0.2.0"),
-            ({ $0.productVersion = "new" }, true, "product version mismatch"),
-            (
                 { _ in }, false,
                 "member 1 (n1) at http://127.0.0.1:1 is not a member of the cluster cdf818194e3a8c32 as far as member 2 (n2) at http://127.0.0.1:2 knows"
             ),
@@ -395,19 +389,15 @@ import Testing
         let two = try TestPeer(2)
         defer { two.close() }
         let joiner = PeerIdentity(
-            clusterID: 0, memberID: 0, name: "new", peerURLs: [], productVersion: "0.2.0",
-            lowestVersion: "0.1.0")
+            clusterID: 0, memberID: 0, name: "new", peerURLs: [], productVersion: "0.2.0")
         let cluster = try lookupCluster(
             at: ["http://127.0.0.1:1", two.url], identity: joiner, timeout: .seconds(2))
         #expect(cluster == two.inbox.cluster)
 
-        var foreign = joiner
-        foreign.productVersion = "0.0.9"
         do {
-            _ = try lookupCluster(at: [two.url, "x"], identity: foreign, timeout: .seconds(2))
-            Issue.record("a lookup of an old release succeeded")
+            _ = try lookupCluster(at: ["x"], identity: joiner, timeout: .seconds(2))
+            Issue.record("a lookup without a valid URL succeeded")
         } catch {
-            #expect(error.description.contains("product version mismatch"))
             #expect(error.description.contains("\"x\" is not of the form"))
         }
     }

@@ -93,11 +93,11 @@ import Testing
         let directory = NSTemporaryDirectory() + "moonraft-positions-" + UUID().uuidString
         defer { try? FileManager.default.removeItem(atPath: directory) }
         let positions = FeedPositions(directory: directory, clusterID: 0xABC)
-        #expect(try positions.read().isEmpty)
+        #expect(try positions.read() == nil)
         try positions.write([("a", 7), ("b-2", 1 << 40)])
         try positions.write([("a", 9), ("b-2", 1 << 40)])
         #expect(try positions.read() == ["a": 9, "b-2": 1 << 40])
-        #expect(try FeedPositions(directory: directory, clusterID: 1).read().isEmpty, "revisions of another cluster")
+        #expect(try FeedPositions(directory: directory, clusterID: 1).read() == nil, "revisions of another cluster")
         for text in ["", "moonraft feeds 2 abc\n", "moonraft feeds 1 abc\na\n", "moonraft feeds 1 abc\na -1\n"] {
             try Data(text.utf8).write(to: URL(fileURLWithPath: directory + "/.positions"))
             #expect(throws: SinkError.self) { try positions.read() }

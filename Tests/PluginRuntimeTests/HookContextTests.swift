@@ -175,35 +175,6 @@ import Testing
         #expect(loop.validate(put("/a"), alice) == .allow, "\(loop.records.last?.detail?.text ?? "")")
     }
 
-    @Test func timesOfRevisionsAreHonestAndKept() throws {
-        let fixture = try PluginFixture()
-        let times = WriteTimes(directory: fixture.root, clusterID: 7)
-        times.note(5, now: 100)
-        times.note(5, now: 103)
-        times.note(9, now: 104)
-        // Older than all notes, between two, and newer than all.
-        #expect(times.written(3, now: 110) == (nil, 100))
-        #expect(times.written(6, now: 110) == (103, 104))
-        #expect(times.written(12, now: 110) == (104, 110))
-        try times.save(now: 104)
-        for (cluster, after) in [(UInt64(7), 103.0 as Double?), (8, nil)] {
-            let again = WriteTimes(directory: fixture.root, clusterID: cluster)
-            try again.load()
-            #expect(again.written(6, now: 110).after == after)
-        }
-        // A day of writes, one each second, is known to 1/32 of its age.
-        for second in 0..<86_400 { times.note(Int64(10 + second), now: 200 + Double(second)) }
-        for second in [100, 40_000, 80_000, 86_000, 86_398] {
-            let (after, before) = times.written(Int64(10 + second), now: 86_600)
-            let age = 86_400 - Double(second)
-            #expect(before >= Double(200 + second) && before - Double(200 + second) <= 1 + age / 32)
-            #expect((after ?? 0) <= Double(200 + second) && Double(200 + second) - (after ?? 0) <= 2 + age / 32)
-        }
-        // A store that was set back has other revisions.
-        times.note(6, now: 90_000)
-        #expect(times.written(6, now: 90_000).before == 90_000)
-    }
-
     // MARK: - State
 
     @Test func stateIsKeptOverRestarts() throws {

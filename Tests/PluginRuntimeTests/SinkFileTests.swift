@@ -162,30 +162,6 @@ import Testing
         #expect(throws: SinkError("another plugin has it open")) { try sinks.open(SinkOptions(path: "new")) }
     }
 
-    @Test func timesAreSavedWhenTheyAreNewOnceAMinuteAndAtTheEnd() throws {
-        let times = WriteTimes(directory: directory, clusterID: 0xAB)
-        func saved(_ revision: Int64, at now: Double, isLast: Bool = false) throws -> String {
-            times.note(revision, now: now)
-            try times.save(now: now, isLast: isLast)
-            return try read(".times").replacing("moonraft times 1 ab\n", with: "")
-        }
-        #expect(try saved(5, at: 100) == "5 100.0 100.0\n")
-        #expect(try saved(5, at: 159) == "5 100.0 100.0\n")
-        #expect(try saved(5, at: 160) == "5 100.0 160.0\n")
-        // The clock has gone back.
-        #expect(try saved(6, at: 150) == "5 100.0 160.0\n6 160.0 160.0\n")
-        #expect(try saved(6, at: 161.5, isLast: true) == "5 100.0 160.0\n6 160.0 161.5\n")
-        #expect(times.written(6, now: 170) == (160, 160) && times.written(5, now: 90) == (nil, 90))
-    }
-
-    @Test(arguments: ["6 30", "6 31 30", "5 30 31", "6 19 31"])
-    func timesBeforeADamagedRowAreStillKnown(_ row: String) throws {
-        try fixture.write("sinks/.times", "moonraft times 1 1\n5 10 20\n\(row)\n7 40 41\n")
-        let times = WriteTimes(directory: directory, clusterID: 1)
-        try times.load()
-        #expect(times.written(7, now: 99) == (20, 99))
-    }
-
     @Test func positionsBeginAtRevisionOne() throws {
         let positions = FeedPositions(directory: directory, clusterID: 0xAB)
         try positions.write([("a", 1)])

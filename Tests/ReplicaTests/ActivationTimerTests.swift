@@ -10,9 +10,7 @@ import Testing
     /// Three members that check set 1, of which `agreeing` have responded. They have five seconds.
     private func activating(agreeing: [MemberID]) throws -> Cluster {
         let cluster = try Cluster.led { $0.replica.activationTimeout = .seconds(5) }
-        try cluster.forgetLineage()
         try cluster.introduceAll()
-        // The leader raises the feature level at its next tick, which would add an entry and an event.
         try cluster.pass(ticks: 1)
         cluster.logEvents = [:]
         let digest = "sha256:" + String(repeating: "a", count: 64)

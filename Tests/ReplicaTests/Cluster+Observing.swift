@@ -81,12 +81,7 @@ extension Cluster {
         sent.compactMap { if case .request(let request) = $0 { request } else { nil } }
     }
 
-    /// Makes the data look like that of an earlier release, whose lineage gets no id.
-    func forgetLineage() throws {
-        for id in ids { try replica(id).machine.lineage = Lineage() }
-    }
-
-    /// Lets all members tell each other which commands they know.
+    /// Lets all members exchange their Hello messages.
     func introduceAll() throws {
         for host in ids {
             for guest in ids where guest != host {

@@ -141,15 +141,6 @@ private struct Fork {
         #expect(try fork.serving() == [1, 2])
     }
 
-    @Test func aPeerOfTheLastReleaseIsComparedAsItComparesItself() throws {
-        let fork = try Fork()
-        try fork.forced.put("new", by: 3)
-        var hello = try fork.forced.hello(of: 3)
-        hello.peerInfo.lineage?.lastWrite = nil
-        try fork.old.give(.receivedHello(hello), to: 1)
-        #expect(try fork.old.replica(1).serving == .yes)
-    }
-
     @Test(arguments: [false, true], [false, true])
     func stagingDoesNotStopProduction(isManaged: Bool, hasOtherToken: Bool) throws {
         let production = try Cluster.used()

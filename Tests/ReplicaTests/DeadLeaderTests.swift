@@ -65,7 +65,6 @@ import Testing
         #expect(cluster.leaders == [2])
     }
 
-    /// A member of 0.6 never has evidence.
     @Test func withoutEvidenceAtAMajorityTheElectionTimeoutDecides() throws {
         let cluster = try Cluster.led()
         cluster.crash(1)

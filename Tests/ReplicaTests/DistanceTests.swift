@@ -8,10 +8,10 @@ import Testing
 /// What distant members complete in one round trip. In most tests no acknowledgement reaches the leader, which is member 1.
 @Suite struct DistanceTests {
     private func cluster(
-        voters: Int = 3, roundTrip: Duration = .milliseconds(40), isUpgraded: Bool = true, offersCommits: Bool = true
+        voters: Int = 3, roundTrip: Duration = .milliseconds(40), offersCommits: Bool = true
     ) throws -> Cluster {
         let cluster = try Cluster.led(voters) { if offersCommits { $0.replica.offersCommits = true } }
-        if isUpgraded { try cluster.introduceAll() }
+        try cluster.introduceAll()
         for id in cluster.ids {
             for peer in cluster.ids where peer != id { try cluster.give(.roundTripMeasured(peer, roundTrip), to: id) }
         }
@@ -41,8 +41,8 @@ import Testing
         #expect(put.wasApplied)
     }
 
-    @Test func closeMembersFiveVotersAndOlderReleasesWaitForTheLeader() throws {
-        for cluster in try [cluster(roundTrip: .microseconds(900)), cluster(voters: 5), cluster(isUpgraded: false)] {
+    @Test func closeMembersAndFiveVotersWaitForTheLeader() throws {
+        for cluster in try [cluster(roundTrip: .microseconds(900)), cluster(voters: 5)] {
             #expect(try cluster.put("a", by: 2).responses.isEmpty)
         }
     }

@@ -34,16 +34,6 @@ import Testing
         #expect(deposed.commitIndex == index - 1 && !put.wasApplied)
     }
 
-    @Test func membersOfAnEarlierReleaseGetNoNotices() throws {
-        let cluster = try Cluster.led { $0.raft.maxInflightMessages = 4 }
-        cluster.stallDisks(of: [2])
-        try cluster.put("a", by: 1)
-        let index = try cluster.replica(1).lastIndex
-        for case .raft(let message) in cluster.sent {
-            #expect(message.body != .committed(index: index) && message.body != .received(index: index))
-        }
-    }
-
     @Test func aCommitNoticeReplacesTheHeartbeatAfterTheSync() throws {
         let cluster = try Cluster.withStalledDisk(2)
         let before = cluster.sent.count

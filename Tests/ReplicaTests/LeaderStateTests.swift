@@ -14,7 +14,7 @@ import Testing
 
     @Test mutating func aNewRoleForgetsTheTermButNotTheAppendedEntries() {
         state.firstEntryApplied(term: 2)
-        _ = state.raiseFeatureLevel(to: .newest)
+        _ = state.raiseFeatureLevel(to: FeatureLevel(number: 200))
         state.quotaLedger.charge(100, through: 5)
         let next = LeaderState(after: state)
         #expect(!next.hasAppliedInTerm && next.proposedFeatureLevel == .oldest)

@@ -19,6 +19,7 @@ import Testing
             summary.appliedTerm = start.term
         }
         summary.appliedIndex = end
+        summary.lastWrite = ClientWrite(index: end, term: summary.appliedTerm)
         return summary
     }
 
@@ -251,10 +252,10 @@ import Testing
         leader.clock.set(second: 1_800_000_000, now: cluster.now)
         #expect(try cluster.change(.newLearner(4)).memberIDs != nil)
         try cluster.pass(ticks: 1)
-        #expect(leader.peerInfo.lineage?.lastWrite?.second == .max)
+        #expect(leader.peerInfo.lineage?.lastWrite.second == .max)
         try cluster.put("a", by: 1)
         try cluster.pass(ticks: 1)
-        #expect(leader.peerInfo.lineage?.lastWrite?.second == 1_800_000_000)
+        #expect(leader.peerInfo.lineage?.lastWrite.second == 1_800_000_000)
     }
 
     @Test func aMemberThatCannotStoreACommittedEntryStopsServingAfterOneRequestTimeout() throws {

@@ -7,15 +7,11 @@ import Testing
 
 /// The times that leaders put into the log, and the compactions that follow from them.
 @Suite struct LogClockTests {
-    private func cluster(_ count: Int = 1, level: FeatureLevel = .newest) throws -> Cluster {
-        let cluster = try Cluster.led(count) { options in
-            options.replica.autoCompaction = .periodic(.seconds(20))
-            options.replica.maxFeatureLevel = level
-        }
+    private func cluster(_ count: Int = 1) throws -> Cluster {
+        let cluster = try Cluster.led(count) { $0.replica.autoCompaction = .periodic(.seconds(20)) }
         for id in cluster.ids { cluster.clockErrors[id] = 0 }
         try cluster.introduceAll()
         try cluster.pass(ticks: 3)
-        try #require(try cluster.replica(1).machine.featureLevel == level)
         return cluster
     }
 
@@ -35,10 +31,8 @@ import Testing
         return machine.times.points(at: second, current: machine.store.currentRevision).map(\.revision)
     }
 
-    @Test(arguments: FeatureLevel.allCases) func aClockThatJumpsNeitherShortensNorStopsCompaction(level: FeatureLevel)
-        throws
-    {
-        let cluster = try cluster(level: level)
+    @Test func aClockThatJumpsNeitherShortensNorStopsCompaction() throws {
+        let cluster = try cluster()
         try write(seconds: 30, cluster)
         for error: Int64 in [86_400, 0, -86_400, 0] {
             cluster.clockErrors[1] = error

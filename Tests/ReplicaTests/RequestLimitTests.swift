@@ -134,11 +134,12 @@ import Testing
     }
 
     @Test func aCommandAboveTheFeatureLevelFailsAlone() throws {
-        let cluster = try Cluster.led()
-        let asked = try proposeTogether([putEntry(ofBytes: 10), Command.beginHistory(id: 1, time: 1)], cluster, at: 1)
+        let cluster = try Cluster.ofNextRelease()
+        let grant = Command.leaseGrant(id: 7, ttlSeconds: 60)
+        let asked = try proposeTogether([putEntry(ofBytes: 10), grant], cluster, at: 1)
         #expect(asked.map(\.wasApplied) == [true, false])
         #expect(asked.map(\.rejection) == [nil, .notCapable])
-        #expect(try cluster.replica(1).machine.lineage.id == 0)
+        #expect(try cluster.replica(1).machine.leaseCount == 0)
     }
 
     @Test func aListHasOneToSixteenChanges() throws {

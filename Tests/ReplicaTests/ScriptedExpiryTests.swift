@@ -12,7 +12,6 @@ import Testing
     private func clusterWithExpiredLeases() throws -> Cluster {
         let cluster = try Cluster.led()
         try cluster.introduceAll()
-        try cluster.propose(Command.raiseFeatureLevel(to: .version06), by: 1)
         let subscriptions = KeySubscription(plugin: "p", intervals: [KeyInterval([0x61])])
         for id in cluster.ids { try cluster.give(.keySubscriptions([subscriptions]), to: id) }
         for lease in [1, 2] as [UInt8] {

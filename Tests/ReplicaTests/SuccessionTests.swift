@@ -132,12 +132,6 @@ import Testing
         try sites.cluster.give(.transferLeadership(to: 2, Asked()), to: 1)
         #expect(try sites.leaders(during: 30) == [2])
     }
-
-    @Test func aLeaderStaysWhileMembersOfAnOlderReleaseMayTakePart() throws {
-        let sites = try Sites(maxFeatureLevel: .version06)
-        try sites.prefer(3)
-        #expect(try sites.leaders(during: 40) == [1])
-    }
 }
 
 /// Three members that measure, in milliseconds, and exchange their Hello messages at each tick.
@@ -148,11 +142,8 @@ private final class Sites {
     var distance: (MemberID) -> Int = { _ in 0 }
     private(set) var ticks = 0
 
-    init(patience: Duration = .seconds(1), maxFeatureLevel: FeatureLevel? = nil) throws {
-        cluster = try Cluster.led {
-            $0.replica.handOver.patience = patience
-            $0.replica.maxFeatureLevel = maxFeatureLevel
-        }
+    init(patience: Duration = .seconds(1)) throws {
+        cluster = try Cluster.led { $0.replica.handOver.patience = patience }
         try leaders(during: 12)
     }
 

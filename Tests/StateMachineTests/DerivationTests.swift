@@ -6,7 +6,7 @@ import Testing
 @testable import MoonraftStateMachine
 
 @Suite struct DerivationTests {
-    private let machine = Machine.atNewestLevel()
+    private let machine = Machine()
     private let derivation = Derivation(
         job: "p/build", prefixes: [bytes("i/")], sources: [bytes("u/")], fingerprint: [1])
 

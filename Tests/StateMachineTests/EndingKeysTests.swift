@@ -7,7 +7,7 @@ import Testing
 @testable import MoonraftStateMachine
 
 @Suite struct EndingKeysTests {
-    private let machine = Machine.atNewestLevel()
+    private let machine = Machine()
     private let followed = [KeySubscription(plugin: "p", intervals: [KeyInterval(prefix: bytes("u/"))])]
 
     init() {

@@ -7,7 +7,7 @@ import Testing
 @testable import MoonraftStateMachine
 
 @Suite struct LeaseAccessTests {
-    private let machine = Machine.atNewestLevel()
+    private let machine = Machine()
 
     init() {
         machine.enableAuth()

@@ -529,9 +529,8 @@ import Testing
         #expect(try machine.pairs() == "[b=2(c3 m4 v2 l2)]")
     }
 
-    /// After a snapshot from a member of version 0.3, version 0.2 keeps the clock of the leases, but it writes their
-    /// checkpoints without the time.
-    @Test func aLeaseThatVersion02CheckpointedDoesNotEndEarlyAfterTheUpgrade() throws {
+    /// etcd writes its checkpoints without a time.
+    @Test func aLeaseThatEtcdCheckpointedDoesNotEndEarly() throws {
         var machine = leader()
         machine.grant(1, ttl: 60)
         machine.apply(Command.leaseCheckpoint([(id: 1, remainingSeconds: 50)], clockMilliseconds: 45_000))

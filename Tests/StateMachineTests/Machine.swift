@@ -130,12 +130,8 @@ final class Machine {
         return apply(Command.adding(writeSet.encoded, to: entry))
     }
 
-    /// A machine that applies the commands of this release.
-    static func atNewestLevel() -> Machine {
-        let machine = Machine()
-        machine.apply(Command.raiseFeatureLevel(to: .newest))
-        return machine
-    }
+    /// Adds a member that has published nothing, without an entry.
+    func admit(_ id: MemberID) { state.memberByID[id] = Member(id: id, name: "", peerURLs: [], clientURLs: []) }
 
     /// A configuration entry.
     @discardableResult

@@ -12,6 +12,7 @@ import Testing
 
     @Test func aMemberPublishesItsNameAndURLs() {
         let machine = Machine()
+        machine.admit(one.id)
         let result = machine.apply(Command.memberUpdate(one))
         #expect(result.error == nil)
         #expect(result.effect == .memberUpdated(id: one.id))

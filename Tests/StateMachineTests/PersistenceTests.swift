@@ -19,6 +19,7 @@ import Testing
         machine.grant(1, ttl: 60)
         machine.alarm(.activate, .noSpace)
         machine.apply(Command.clusterVersion("3.6.0"))
+        machine.admit(1)
         machine.apply(
             Command.memberUpdate(Member(id: 1, name: "m", peerURLs: [], clientURLs: [])))
         #expect(machine.state.freeze()?.changes.filter { $0.bucket != .meta }.count == 4)
@@ -43,6 +44,7 @@ import Testing
         machine.alarm(.activate, .noSpace, member: 4)
         machine.alarm(.activate, .corrupt, member: 4)
         machine.alarm(.deactivate, .corrupt, member: 4)
+        machine.admit(255)
         machine.apply(
             Command.memberUpdate(
                 Member(id: 255, name: "m", peerURLs: [], clientURLs: ["http://a"])))
@@ -72,8 +74,8 @@ import Testing
                 "meta confState []",
                 "meta consistent_index \(number(12))",
                 "meta currentRevision \(number(2))",
-                "meta newestCommand [\(FeatureLevel.oldest.rawValue)]",
-                "meta lastWrite [8, 12, 16, 1, 24, 255, 255, 255, 255, 255, 255, 255, 255, 127, 32, 12]",
+                "meta featureLevel \(number(35))",
+                "meta lastWrite [8, 12, 16, 1, 24, 255, 255, 255, 255, 255, 255, 255, 255, 127]",
                 "meta term \(number(1))",
             ])
         var records = 0
@@ -150,6 +152,7 @@ import Testing
         let member = Member(
             id: .max, name: "näme", peerURLs: ["http://p"], clientURLs: ["http://c", "http://d"],
             isLearner: true)
+        machine.state.memberByID[member.id] = member
         machine.apply(Command.memberUpdate(member))
         machine.apply(Command.clusterVersion("3.7.1"))
         let hash = machine.state.stateHash()

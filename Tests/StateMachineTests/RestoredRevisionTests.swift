@@ -25,7 +25,7 @@ import Testing
     @Test func atAnyTimeARestoreLeavesTrillionsOfRevisionsThatLuaCanWrite() {
         for month in 0..<UInt64(3_000) {
             let revision = RestoredRevision.after(500, at: month * 31 * 1_440 * minute)
-            #expect(revision > 500 && RestoredRevision.warning(for: revision + 5_000_000_000_000) == nil)
+            #expect(revision > 500 && revision + 5_000_000_000_000 < 100_000_000_000_000)
         }
     }
 
@@ -33,18 +33,14 @@ import Testing
         #expect(RestoredRevision.after(500, at: time) == 1_000_000_500)
     }
 
-    @Test func theRestoresOfAClusterThatRelease06RestoredStayInOrderAndWarn() {
-        let backup = RestoredRevision.inRelease06(after: 500, at: time)
-        let first = RestoredRevision.after(backup, at: time + minute)
-        #expect(backup < first && first < RestoredRevision.after(backup, at: time + 2 * minute))
-        #expect(RestoredRevision.warning(for: first) != nil)
+    @Test func aRevisionAheadOfTheClockStillRisesAndCannotOverflow() {
+        #expect(RestoredRevision.after(1 << 50, at: time) == 1 << 50 + 1_000_000_000)
+        #expect(RestoredRevision.after(.max, at: time) > RestoredRevision.limit)
     }
 
-    @Test(arguments: [(true, 6_431_040_000_000), (false, 1_800_000_000_000_000)] as [(Bool, Int64)])
-    func anEntryOfRelease06KeepsItsMeaning(namesRevision: Bool, revision: Int64) {
+    @Test func theEntryThatBeginsARestoredLineageRaisesTheRevision() {
         let machine = Machine()
         machine.state.lineage.needsRevisionBump = true
-        let entry = machine.state.beginHistoryCommand(id: 1, time: time, namesRevision: namesRevision)
-        #expect(machine.apply(entry).revision == revision)
+        #expect(machine.apply(Command.beginHistory(id: 1, time: time)).revision == 6_431_040_000_000)
     }
 }

@@ -4,8 +4,8 @@ import Testing
 
 @Suite struct RevisionTimesTests {
     /// Each pair is a second, and the revision before its first entry.
-    private func table(_ notes: [(Int64, Int64)], level: FeatureLevel = .newest) -> RevisionTimes {
-        notes.reduce(into: RevisionTimes()) { $0.note(EntryTime(second: $1.0), revision: $1.1, level: level) }
+    private func table(_ notes: [(Int64, Int64)]) -> RevisionTimes {
+        notes.reduce(into: RevisionTimes()) { $0.note(EntryTime(second: $1.0), revision: $1.1) }
     }
 
     @Test func aSecondBeginsBeforeItsFirstWrite() {
@@ -24,9 +24,14 @@ import Testing
         #expect(times.rows.count == 2 && times.onlyPoint(at: 150, current: 9)?.revision == 5)
     }
 
-    @Test func atLevel06AClockThatIsBehindMergesTheRowsAfterItsTime() {
-        let times = table([(100, 1), (101, 2), (102, 3), (101, 4), (103, 5)], level: .version06)
-        #expect(times.rows == [(100, 1), (101, 2), (103, 5)].map { .init(first: $0, last: $0, revision: $1) })
+    @Test func theBoundsOfAWriteAreNeverWrong() {
+        let times = table([(100, 5), (104, 8)])
+        #expect(times.written(5, covered: 9, now: 110) == (nil, 101))
+        #expect(times.written(8, covered: 9, now: 110) == (100, 101))
+        #expect(times.written(9, covered: 9, now: 110) == (104, 105))
+        #expect(times.written(10, covered: 9, now: 110) == (104, 110), "its time is not published yet")
+        #expect(times.written(9, covered: 9, now: 102) == (102, 102), "the leader's clock is ahead")
+        #expect(RevisionTimes().written(2, covered: 9, now: 110) == (nil, 110))
     }
 
     @Test func oldTimesBecomeSparseAndNeverGiveALaterRevision() throws {

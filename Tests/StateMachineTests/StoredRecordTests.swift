@@ -52,7 +52,7 @@ import Testing
         let negative = [UInt8](repeating: 0xFF, count: 8)
         let pairs: [(StateBucket, String, [UInt8])] = [
             (.meta, "consistent_index", [1]), (.meta, "term", [1]), (.meta, "forcedMembershipIndex", [1]),
-            (.meta, "currentRevision", negative), (.meta, "leaseClock", negative), (.meta, "newestCommand", [1, 1]),
+            (.meta, "currentRevision", negative), (.meta, "leaseClock", negative), (.meta, "featureLevel", [1, 1]),
             (.meta, "scheduledCompactRev", StateBytes.revision(-2)), (.meta, "import", negative),
             (.meta, "finishedCompactRev", StateBytes.revision(-2)), (.meta, "importedFrom", [1]),
             (.meta, "finishedCompactRev", [UInt8](repeating: 0, count: 17)), (.lease, "k", [0x10, 5]),

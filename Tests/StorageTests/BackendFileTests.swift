@@ -11,9 +11,8 @@ import Testing
     private let temporary = TemporaryDirectory()
 
     /// A backend with branch pages, long values, a free list and an empty bucket.
-    private func makeFile(compacting: Bool, checksums: Bool = true) throws -> (path: String, hash: UInt32) {
-        var configuration = BackendConfiguration(mapBytes: 64 << 20)
-        configuration.checksums = checksums
+    private func makeFile(compacting: Bool) throws -> (path: String, hash: UInt32) {
+        let configuration = BackendConfiguration(mapBytes: 64 << 20)
         let backend = try Backend(path: temporary.path + "/db", configuration: configuration)
         for round in 0..<3 {
             try backend.update { transaction throws(BackendError) in
@@ -116,9 +115,9 @@ import Testing
 
     /// Damages every header field of every page, and bytes all over the file, one at a time. The walk ends with a
     /// fault or a result, and never with a signal. The checks at opening, which read no values, find the same
-    /// faults, except those that only a checksum shows. With checksums, no damage changes what the walk yields.
-    @Test(arguments: [(false, true), (true, false)]) func noDamageTraps(compacting: Bool, checksums: Bool) throws {
-        let made = try makeFile(compacting: compacting, checksums: checksums)
+    /// faults, except those that only a checksum shows. No damage changes what the walk yields.
+    @Test(arguments: [false, true]) func noDamageTraps(compacting: Bool) throws {
+        let made = try makeFile(compacting: compacting)
         let sound = [UInt8](try Data(contentsOf: URL(fileURLWithPath: made.path)))
         let path = temporary.path + "/damaged"
         try Data(sound).write(to: URL(fileURLWithPath: path))
@@ -140,13 +139,9 @@ import Testing
             var hash = made.hash
             do { hash = try walk(path).hash } catch is BackendFileError { isFault = true }
             if isFault { faults += 1 }
-            if checksums {
-                // A damaged transaction number in a meta page selects the commit before, which is intact.
-                #expect(hash == made.hash || (144..<152).contains(position % 4096), "byte \(position)")
-                #expect(try isFault || isSound(path), "byte \(position)")
-            } else {
-                #expect(try isSound(path) == !isFault, "byte \(position)")
-            }
+            // A damaged transaction number in a meta page selects the commit before, which is intact.
+            #expect(hash == made.hash || (144..<152).contains(position % 4096), "byte \(position)")
+            #expect(try isFault || isSound(path), "byte \(position)")
             try handle.seek(toOffset: UInt64(position))
             try handle.write(contentsOf: [sound[position]])
         }

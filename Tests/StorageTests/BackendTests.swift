@@ -300,18 +300,6 @@ extension BackendReader {
     }
 
     @Test func rejections() throws {
-        var plain = BackendConfiguration(mapBytes: 1 << 20)
-        plain.checksums = false
-        let newer = try open("newer", configuration: plain).environment
-        let transaction = try newer.begin(writing: true)
-        try Array(Backend.formatKey.utf8).withUnsafeBytes { key in
-            try newer.reserve(transaction, .meta, key, byteCount: 4).copyBytes(from: [0, 0, 0, 9])
-        }
-        #expect(mdb_txn_commit(transaction) == 0)
-        let path = temporary.path + "/newer"
-        #expect(throws: BackendError.unsupportedFormat(path: path, found: 9, supported: 4)) {
-            try open("newer")
-        }
         let damaged = temporary.path + "/damaged"
         try PosixDisk().createDirectory(damaged)
         try Data(repeating: 0x55, count: 16384).write(to: URL(fileURLWithPath: damaged + "/data.mdb"))

@@ -12,9 +12,8 @@ import Testing
     private var directory: String { temporary.path + "/db" }
 
     /// The keys "key-2" to "key-`last`" at the revisions of these numbers, and one user.
-    private func backend(last: Int64 = 300, checksums: Bool = true) throws -> Backend {
-        var configuration = BackendConfiguration(mapBytes: 64 << 20)
-        configuration.checksums = checksums
+    private func backend(last: Int64 = 300) throws -> Backend {
+        let configuration = BackendConfiguration(mapBytes: 64 << 20)
         let backend = try Backend(path: directory, configuration: configuration)
         try backend.update { transaction throws(BackendError) in
             for main in 2...last { try transaction.put(.key, Self.key(main), Self.record(main), append: true) }
@@ -48,7 +47,7 @@ import Testing
         let summary = backend.environment.summary.withLock { $0 }
         try backend.update(body)
         let transaction = try backend.environment.begin(writing: true)
-        try backend.environment.write(try #require(summary), transaction)
+        try backend.environment.write(summary, transaction)
         #expect(mdb_txn_commit(transaction) == 0)
         backend.environment.summary.withLock { $0 = summary }
     }
@@ -159,13 +158,13 @@ import Testing
         #expect(stored.withUnsafeBytes { RecordChecksum.verified($0, .key, seed: 6) } == nil, "in another place")
     }
 
-    @Test(arguments: [false, true]) func aRebuildConvertsTheFormat(checksums: Bool) throws {
-        let backend = try backend(checksums: !checksums)
-        let rebuild = try BackendRebuild(of: backend, checksums: checksums)
+    @Test func aRebuildKeepsTheChecksums() throws {
+        let backend = try backend()
+        let rebuild = try BackendRebuild(of: backend)
         while try rebuild.copyRecords(maxBytes: 4_000) > 0 {}
         try rebuild.copyState()
         try rebuild.takePlace()
-        #expect(try backend.hasChecksums == checksums && revisions(backend, from: 2) == Array(2...300))
+        #expect(try revisions(backend, from: 2) == Array(2...300))
         #expect(try scrub(backend).isEmpty)
         try walk()
     }

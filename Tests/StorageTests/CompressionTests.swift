@@ -32,10 +32,12 @@ import Testing
         return found
     }
 
-    private func version(_ backend: Backend) -> UInt32? { backend.environment.summary.withLock { $0?.version } }
+    private func isCompressed(_ backend: Backend) -> Bool {
+        backend.environment.summary.withLock { $0.hasCompressedRecords }
+    }
 
-    private func rebuild(_ backend: Backend, allowing compression: Compression = .plain) throws {
-        let rebuild = try BackendRebuild(of: backend, allowing: compression)
+    private func rebuild(_ backend: Backend) throws {
+        let rebuild = try BackendRebuild(of: backend)
         while try rebuild.copyRecords(maxBytes: 1 << 20) > 0 {}
         try rebuild.copyState()
         try rebuild.takePlace()
@@ -54,7 +56,7 @@ import Testing
         let backend = try open()
         let records = (2...5).map { StoredRecords.record($0, value: StoredRecords.text(3_000)) }
         for first in [0, 2] {
-            try backend.update(allowing: .lz4) { transaction throws(BackendError) in
+            try backend.update { transaction throws(BackendError) in
                 try transaction.put(.key, StoredRecords.key(Int64(first + 2)), records[first], append: true)
                 transaction.endCompression()
                 try transaction.put(.key, StoredRecords.key(Int64(first + 3)), records[first + 1], append: true)
@@ -79,13 +81,12 @@ import Testing
         #expect(plain == ["key-2": false, "key-3": true, "key-4": false])
     }
 
-    @Test(arguments: [Compression.zstd, .lz4])
-    func readsScansWalksAndHashesSeeThePlainRecords(compression: Compression) throws {
-        try open().append(values: values, allowing: compression)
+    @Test func readsScansWalksAndHashesSeeThePlainRecords() throws {
+        try open().append(values: values)
         let backend = try open()
         let plain = try open("plain", compression: false)
         try plain.append(values: values)
-        #expect([version(plain), version(backend)] == [2, compression.rawValue])
+        #expect(!isCompressed(plain) && isCompressed(backend))
         #expect(try scanned(backend) == records)
         #expect(try backend.hash() == plain.hash())
 
@@ -101,46 +102,23 @@ import Testing
         #expect(try walked.finish() == plain.hash())
     }
 
-    @Test func aFileStaysReadableForEarlierReleasesUntilCompressionMayBegin() throws {
-        let backend = try open()
-        try backend.append(values: values, allowing: .plain)
-        try rebuild(backend)
-        #expect(version(backend) == 2)
-        try rebuild(backend, allowing: .zstd)
-        #expect(version(backend) == 3)
-        #expect(try scanned(backend) == records)
-    }
-
     @Test(arguments: [true, false]) func aRebuildFollowsTheSetting(compression: Bool) throws {
         try open().append(values: values)
         let backend = try open(compression: compression)
         try rebuild(backend)
-        #expect(version(backend) == (compression ? 4 : 2))
+        #expect(isCompressed(backend) == compression)
         #expect(try scanned(backend) == records)
     }
 
-    @Test func recordsOfZstdStayReadableBesideThoseOfLZ4() throws {
-        let value = StoredRecords.text(3_000)
-        try open().append(values: [value], allowing: .zstd)
-        let backend = try open()
-        try backend.update(allowing: .lz4) { transaction throws(BackendError) in
-            try transaction.put(.key, StoredRecords.key(3), StoredRecords.record(3, value: value), append: true)
-        }
-        try rebuild(backend)
-        #expect(version(backend) == 4)
-        #expect(try scanned(backend, decompresses: false).map(\.first) == [0, 1])
-        #expect(try scanned(backend) == [2, 3].map { StoredRecords.record($0, value: value) })
-    }
-
-    @Test(arguments: [Compression.plain, .zstd, .lz4])
-    func aScanWithoutValuesGivesTheChecksumOfThePlainRecords(compression: Compression) throws {
-        try open().append(values: values, allowing: compression)
+    @Test(arguments: [false, true])
+    func aScanWithoutValuesGivesTheChecksumOfThePlainRecords(compresses: Bool) throws {
+        try open().append(values: values, compresses: compresses)
         let reader = try open().makeReader()
         try reader.renew()
         var checksum: UInt32 = 7
         var lengths: [Int] = []
         try reader.scan(.key, valuesOf: { _ in false }) { _, record in
-            guard let extended = reader.extend(checksum, with: record) else { return false }
+            let extended = reader.extend(checksum, with: record)
             checksum = extended.checksum
             lengths.append(extended.bytes)
             return true
@@ -152,22 +130,22 @@ import Testing
     @Test func lz4RefersToTheDictionary() throws {
         let codec = RecordCodec()
         let record = StoredRecords.record(2, value: Array(CompressionDictionary.bytes.prefix(600)))
-        let stored = try #require(record.withUnsafeBytes { codec.compress($0, with: .lz4).map(Array.init) })
+        let stored = try #require(record.withUnsafeBytes { codec.compress($0).map(Array.init) })
         #expect(stored.count < 60)
         #expect(stored.withUnsafeBytes { codec.plain($0).map(Array.init) } == record)
     }
 
     @Test(arguments: [(1_000, 600), (3_000, 2_000), (5_000, 4_072), (10_000, 5_000), (1_000_000, 500_000)])
     func lz4MustSaveTwoFifthsOfAShortRecordAndHalfOfALongOne(plain: Int, longest: Int) {
-        #expect(Compression.lz4.isWorthwhile(plainBytes: plain, storedBytes: longest))
-        #expect(!Compression.lz4.isWorthwhile(plainBytes: plain, storedBytes: longest + 1))
+        #expect(RecordCodec.isWorthwhile(plainBytes: plain, storedBytes: longest))
+        #expect(!RecordCodec.isWorthwhile(plainBytes: plain, storedBytes: longest + 1))
     }
 
     @Test(arguments: [(16, 1_000, 0), (17, 1_000, 7), (17, 8_000, 0)])
     func valuesAreSkippedAfterManyFailuresUntilOneSucceeds(failures: Int, valueBytes: Int, skipped: Int) {
         let codec = RecordCodec()
         func compresses(_ value: [UInt8]) -> Bool {
-            StoredRecords.record(2, value: value).withUnsafeBytes { codec.compress($0, with: .lz4) != nil }
+            StoredRecords.record(2, value: value).withUnsafeBytes { codec.compress($0) != nil }
         }
         for _ in 0..<failures { #expect(!compresses(StoredRecords.noise(1_000))) }
         for number in 0..<10 { #expect(compresses(StoredRecords.text(valueBytes)) == (number >= skipped)) }
@@ -176,17 +154,16 @@ import Testing
     @Test func aRecordWithFieldsInAnotherOrderStaysAsItIs() {
         let canonical = StoredRecords.record(2, value: StoredRecords.text(3_000))
         let leaseFirst = Array(canonical.suffix(2) + canonical.dropLast(2))
-        #expect(leaseFirst.withUnsafeBytes { RecordCodec().compress($0, with: .lz4) == nil })
+        #expect(leaseFirst.withUnsafeBytes { RecordCodec().compress($0) == nil })
     }
 
     @Test func aRecordWithAnUnknownFieldStaysAsItIs() {
         let record = StoredRecords.record(2, value: StoredRecords.text(3_000)) + [0x38, 1]
-        #expect(record.withUnsafeBytes { RecordCodec().compress($0, with: .lz4) == nil })
+        #expect(record.withUnsafeBytes { RecordCodec().compress($0) == nil })
     }
 
-    @Test(arguments: [Compression.zstd, .lz4])
-    func aDamagedCompressedValueStillNamesItsKey(compression: Compression) throws {
-        try open().append(values: [StoredRecords.text(3_000)], allowing: compression)
+    @Test func aDamagedCompressedValueStillNamesItsKey() throws {
+        try open().append(values: [StoredRecords.text(3_000)])
         let path = URL(fileURLWithPath: BackendFiles.data(temporary.path + "/db"))
         var file = try Data(contentsOf: path)
         let literals = try #require(file.range(of: Data("defgh".utf8)))
@@ -206,10 +183,9 @@ import Testing
         }
     }
 
-    @Test(arguments: [Compression.zstd, .lz4])
-    func aRecordThatStatesAWrongLengthIsRejected(compression: Compression) throws {
+    @Test func aRecordThatStatesAWrongLengthIsRejected() throws {
         let codec = RecordCodec()
-        let stored = try #require(records[6].withUnsafeBytes { codec.compress($0, with: compression).map(Array.init) })
+        let stored = try #require(records[6].withUnsafeBytes { codec.compress($0).map(Array.init) })
         for position in 1...4 {
             var changed = stored
             changed[position] ^= 0x10
@@ -219,11 +195,11 @@ import Testing
 
     @Test func aValueThatDiffersFromTheChecksumForHashesIsDamaged() throws {
         let codec = RecordCodec()
-        var stored = try #require(records[6].withUnsafeBytes { codec.compress($0, with: .lz4).map(Array.init) })
+        var stored = try #require(records[6].withUnsafeBytes { codec.compress($0).map(Array.init) })
         let literals = try #require(Data(stored).range(of: Data("defgh".utf8)))
         stored[literals.lowerBound] ^= 1
         let backend = try open()
-        try backend.update(allowing: .lz4) { transaction throws(BackendError) in
+        try backend.update { transaction throws(BackendError) in
             try transaction.put(.key, StoredRecords.key(8), stored, append: true)
         }
         #expect(throws: BackendError.self) { try scanned(backend) }
@@ -231,7 +207,7 @@ import Testing
         #expect(try scrub.step(BackendCheck(backend), maxBytes: .max) == [RevisionKey(main: 8, sub: 0)])
     }
 
-    @Test func theDictionaryOfFormat3HasNotChanged() {
+    @Test func theDictionaryHasNotChanged() {
         #expect(moonraft_crc32c(0, CompressionDictionary.bytes, CompressionDictionary.bytes.count) == 0xCCB2_DC34)
     }
 }

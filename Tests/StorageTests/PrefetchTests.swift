@@ -15,7 +15,7 @@ import Testing
     private func coldReader() throws -> (reader: BackendReader, isEvicted: Bool) {
         let path = temporary.path + "/db"
         let values = (0..<Self.count).map { [UInt8](repeating: 1, count: $0 % 10 == 0 ? 9_000 : 900) }
-        try Backend(path: path).append(values: values, allowing: .plain)
+        try Backend(path: path).append(values: values, compresses: false)
         let backend = try Backend(path: path, checksRecords: false)
         posix_fadvise(backend.environment.descriptor, 0, 0, POSIX_FADV_DONTNEED)
         let reader = try backend.makeReader()

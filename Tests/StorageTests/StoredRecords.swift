@@ -30,8 +30,9 @@ enum StoredRecords {
 
 extension Backend {
     /// Appends records from revision 2 on.
-    func append(values: [[UInt8]], allowing compression: Compression = .lz4) throws {
-        try update(allowing: compression) { transaction throws(BackendError) in
+    func append(values: [[UInt8]], compresses: Bool = true) throws {
+        try update { transaction throws(BackendError) in
+            if !compresses { transaction.endCompression() }
             for (main, value) in zip(Int64(2)..., values) {
                 try transaction.put(
                     .key, StoredRecords.key(main), StoredRecords.record(main, value: value), append: true)

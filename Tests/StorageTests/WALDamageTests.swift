@@ -298,7 +298,7 @@ import Testing
             disk: disk, directory: "/wal", configuration: small, metadata: testMetadata)
         let path = disk.paths(under: "/wal")[0]
         var bytes = disk.content(path)
-        bytes[8] = 2
+        bytes[8] = 3
         let checksum = checksumOfHeader(bytes)
         for number in 0..<4 {
             bytes[124 + number] = UInt8(truncatingIfNeeded: checksum >> UInt32(8 * number))
@@ -306,7 +306,7 @@ import Testing
         disk.setContent(path, bytes)
         #expect(
             throws: WALError.unsupportedVersion(
-                segment: "0000000000000001-0000000000000001.wal", found: 2, supported: 1)
+                segment: "0000000000000001-0000000000000001.wal", found: 3)
         ) { try openLog(disk) }
     }
 }

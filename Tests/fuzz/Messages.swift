@@ -28,7 +28,7 @@ func messageHarnesses() throws -> [Harness] {
     let routes = GatewayRoute.all.sorted { $0.key < $1.key }.map(\.value)
     let txn = UInt8(try accepted(routes.firstIndex { $0.method == .txn }))
     let identity = PeerIdentity(
-        clusterID: 1, memberID: 2, name: "a", peerURLs: ["http://a:1"], productVersion: "1.2.3", lowestVersion: "1.0.0",
+        clusterID: 1, memberID: 2, name: "a", peerURLs: ["http://a:1"], productVersion: "1.2.3",
         plugins: ["p"])
     var frames = ByteBuffer()
     frames.writeFrame(.ping, Array(1...8))
@@ -84,7 +84,7 @@ func messageHarnesses() throws -> [Harness] {
         ) {
             _ = try? Hello(decoding: $0, isRejection: true)
             let sender = try Hello(decoding: $0, isRejection: false).sender
-            _ = (ReleaseVersion(sender.productVersion), sender.peerURLs.map(PeerEndpoint.init))
+            _ = sender.peerURLs.map(PeerEndpoint.init)
         },
         raw("peer message", messages.map { $0.encoded() }) { input in
             let encoded = try PeerMessage(decoding: input).encoded()

@@ -15,8 +15,7 @@ import Synchronization
 func peerHarness() throws -> Harness {
     func identity(_ id: MemberID) -> PeerIdentity {
         PeerIdentity(
-            clusterID: 1, memberID: id, name: "n\(id)", peerURLs: ["http://127.0.0.1:\(id)"], productVersion: "1.2.3",
-            lowestVersion: "1.0.0")
+            clusterID: 1, memberID: id, name: "n\(id)", peerURLs: ["http://127.0.0.1:\(id)"], productVersion: "1.2.3")
     }
     let inbox = AgreeingInbox()
     let transport = try PeerTransport(

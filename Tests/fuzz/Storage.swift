@@ -34,9 +34,7 @@ func storageHarnesses() throws -> [Harness] {
         $0.message(1, [0x61])
         $0.message(5, [UInt8](repeating: 7, count: 1000))
     }
-    let compressed = try [Compression.zstd, .lz4].map { compression in
-        try accepted(plain.withUnsafeBytes { codec.compress($0, with: compression).map(Array.init) })
-    }
+    let compressed = [try accepted(plain.withUnsafeBytes { codec.compress($0).map(Array.init) })]
     return [try logHarness()] + (try backupHarnesses()) + [
         raw("compressed record", compressed) { try accepted(codec.plain($0)) },
         Harness("Raft snapshot of etcd", seeds: [snapshotFile.encoded]) { input in
@@ -75,16 +73,6 @@ func storageHarnesses() throws -> [Harness] {
             let spool = try SpoolBacklog(directory: directory, maxBytes: 1 << 20)
             _ = try SpoolBacklog.contents(of: directory).lines
             _ = spool.drop(try accepted(try spool.first(2, bytes: 100)))
-        },
-        try fileHarness("write times") { directory in
-            let times = WriteTimes(directory: directory, clusterID: 1)
-            times.note(2, now: 1000)
-            try times.save(now: 1000)
-        } read: { directory in
-            let times = WriteTimes(directory: directory, clusterID: 1)
-            try times.load()
-            times.note(3, now: 2000)
-            _ = times.written(2, now: 2000)
         },
     ]
 }

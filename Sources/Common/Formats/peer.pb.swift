@@ -66,12 +66,6 @@ package nonisolated struct Format_Hello: @unchecked Sendable {
     set {_uniqueStorage()._productVersion = newValue}
   }
 
-  /// The oldest product version with which the sender works.
-  package var lowestVersion: String {
-    get {_storage._lowestVersion}
-    set {_uniqueStorage()._lowestVersion = newValue}
-  }
-
   package var clusterToken: String {
     get {_storage._clusterToken}
     set {_uniqueStorage()._clusterToken = newValue}
@@ -156,17 +150,6 @@ package nonisolated struct Format_Hello: @unchecked Sendable {
     set {_uniqueStorage()._settings = newValue}
   }
 
-  /// Release 0.5 opens a control connection, and resumes snapshots, only if its peer sets these.
-  package var acceptsControl: Bool {
-    get {_storage._acceptsControl}
-    set {_uniqueStorage()._acceptsControl = newValue}
-  }
-
-  package var resumesSnapshots: Bool {
-    get {_storage._resumesSnapshots}
-    set {_uniqueStorage()._resumesSnapshots = newValue}
-  }
-
   /// The members that the sender's configuration asks for.
   package var wantedSize: UInt64 {
     get {_storage._wantedSize}
@@ -189,6 +172,7 @@ package nonisolated struct Format_Hello: @unchecked Sendable {
     set {_uniqueStorage()._asksToJoin = newValue}
   }
 
+  /// In the welcome to a lookup.
   package var knowsLeader: Bool {
     get {_storage._knowsLeader}
     set {_uniqueStorage()._knowsLeader = newValue}
@@ -282,7 +266,7 @@ fileprivate nonisolated let _protobuf_package = "moonraft.format"
 
 nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Hello"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}purpose\0\u{3}cluster_id\0\u{3}member_id\0\u{3}target_id\0\u{1}name\0\u{3}peer_urls\0\u{3}product_version\0\u{3}lowest_version\0\u{3}cluster_token\0\u{2}\u{2}members\0\u{3}rejection_code\0\u{3}rejection_message\0\u{1}incarnation\0\u{1}run\0\u{3}is_waiting\0\u{1}incarnations\0\u{3}supported_feature_level\0\u{3}membership_index\0\u{1}plugins\0\u{1}feeds\0\u{1}rates\0\u{1}backups\0\u{3}accepts_control\0\u{4}\u{2}resumes_snapshots\0\u{3}wanted_size\0\u{3}wanted_digest\0\u{3}is_stopping\0\u{3}asks_to_join\0\u{3}knows_leader\0\u{1}history\0\u{3}active_voters\0\u{1}concession\0\u{3}is_unused\0\u{3}is_damaged\0\u{3}max_feature_level\0\u{3}stopped_voters\0\u{4}\u{7}is_disk_full\0\u{4}\u{5}leader_priority\0\u{3}sync_microseconds\0\u{3}quorum_round_trip_microseconds\0\u{3}reached_voters\0\u{3}manual_move_term\0\u{2}\u{10}settings\0\u{c}\u{a}\u{1}\u{c}\u{19}\u{1}")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}purpose\0\u{3}cluster_id\0\u{3}member_id\0\u{3}target_id\0\u{1}name\0\u{3}peer_urls\0\u{3}product_version\0\u{4}\u{2}cluster_token\0\u{2}\u{2}members\0\u{3}rejection_code\0\u{3}rejection_message\0\u{1}incarnation\0\u{1}run\0\u{3}is_waiting\0\u{1}incarnations\0\u{3}supported_feature_level\0\u{3}membership_index\0\u{1}plugins\0\u{1}feeds\0\u{1}rates\0\u{1}backups\0\u{4}\u{4}wanted_size\0\u{3}wanted_digest\0\u{3}is_stopping\0\u{3}asks_to_join\0\u{3}knows_leader\0\u{1}history\0\u{3}active_voters\0\u{1}concession\0\u{3}is_unused\0\u{3}is_damaged\0\u{3}max_feature_level\0\u{3}stopped_voters\0\u{4}\u{7}is_disk_full\0\u{4}\u{5}leader_priority\0\u{3}sync_microseconds\0\u{3}quorum_round_trip_microseconds\0\u{3}reached_voters\0\u{3}manual_move_term\0\u{2}\u{10}settings\0\u{c}\u{8}\u{1}\u{c}\u{a}\u{1}\u{c}\u{18}\u{3}")
 
   fileprivate class _StorageClass {
     var _purpose: UInt64 = 0
@@ -292,7 +276,6 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
     var _name: String = String()
     var _peerUrls: [String] = []
     var _productVersion: String = String()
-    var _lowestVersion: String = String()
     var _clusterToken: String = String()
     var _members: [MoonraftWire.Etcdserverpb_Member] = []
     var _rejectionCode: UInt64 = 0
@@ -308,8 +291,6 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
     var _rates: [String] = []
     var _backups: [String] = []
     var _settings: [String] = []
-    var _acceptsControl: Bool = false
-    var _resumesSnapshots: Bool = false
     var _wantedSize: UInt64 = 0
     var _wantedDigest: UInt64 = 0
     var _isStopping: Bool = false
@@ -345,7 +326,6 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
       _name = source._name
       _peerUrls = source._peerUrls
       _productVersion = source._productVersion
-      _lowestVersion = source._lowestVersion
       _clusterToken = source._clusterToken
       _members = source._members
       _rejectionCode = source._rejectionCode
@@ -361,8 +341,6 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
       _rates = source._rates
       _backups = source._backups
       _settings = source._settings
-      _acceptsControl = source._acceptsControl
-      _resumesSnapshots = source._resumesSnapshots
       _wantedSize = source._wantedSize
       _wantedDigest = source._wantedDigest
       _isStopping = source._isStopping
@@ -406,7 +384,6 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
         case 5: try { try decoder.decodeSingularStringField(value: &_storage._name) }()
         case 6: try { try decoder.decodeRepeatedStringField(value: &_storage._peerUrls) }()
         case 7: try { try decoder.decodeSingularStringField(value: &_storage._productVersion) }()
-        case 8: try { try decoder.decodeSingularStringField(value: &_storage._lowestVersion) }()
         case 9: try { try decoder.decodeSingularStringField(value: &_storage._clusterToken) }()
         case 11: try { try decoder.decodeRepeatedMessageField(value: &_storage._members) }()
         case 12: try { try decoder.decodeSingularUInt64Field(value: &_storage._rejectionCode) }()
@@ -421,8 +398,6 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
         case 21: try { try decoder.decodeRepeatedStringField(value: &_storage._feeds) }()
         case 22: try { try decoder.decodeRepeatedStringField(value: &_storage._rates) }()
         case 23: try { try decoder.decodeRepeatedStringField(value: &_storage._backups) }()
-        case 24: try { try decoder.decodeSingularBoolField(value: &_storage._acceptsControl) }()
-        case 26: try { try decoder.decodeSingularBoolField(value: &_storage._resumesSnapshots) }()
         case 27: try { try decoder.decodeSingularUInt64Field(value: &_storage._wantedSize) }()
         case 28: try { try decoder.decodeSingularUInt64Field(value: &_storage._wantedDigest) }()
         case 29: try { try decoder.decodeSingularBoolField(value: &_storage._isStopping) }()
@@ -475,9 +450,6 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
       if !_storage._productVersion.isEmpty {
         try visitor.visitSingularStringField(value: _storage._productVersion, fieldNumber: 7)
       }
-      if !_storage._lowestVersion.isEmpty {
-        try visitor.visitSingularStringField(value: _storage._lowestVersion, fieldNumber: 8)
-      }
       if !_storage._clusterToken.isEmpty {
         try visitor.visitSingularStringField(value: _storage._clusterToken, fieldNumber: 9)
       }
@@ -519,12 +491,6 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
       }
       if !_storage._backups.isEmpty {
         try visitor.visitRepeatedStringField(value: _storage._backups, fieldNumber: 23)
-      }
-      if _storage._acceptsControl != false {
-        try visitor.visitSingularBoolField(value: _storage._acceptsControl, fieldNumber: 24)
-      }
-      if _storage._resumesSnapshots != false {
-        try visitor.visitSingularBoolField(value: _storage._resumesSnapshots, fieldNumber: 26)
       }
       if _storage._wantedSize != 0 {
         try visitor.visitSingularUInt64Field(value: _storage._wantedSize, fieldNumber: 27)
@@ -599,7 +565,6 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
         if _storage._name != rhs_storage._name {return false}
         if _storage._peerUrls != rhs_storage._peerUrls {return false}
         if _storage._productVersion != rhs_storage._productVersion {return false}
-        if _storage._lowestVersion != rhs_storage._lowestVersion {return false}
         if _storage._clusterToken != rhs_storage._clusterToken {return false}
         if _storage._members != rhs_storage._members {return false}
         if _storage._rejectionCode != rhs_storage._rejectionCode {return false}
@@ -615,8 +580,6 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
         if _storage._rates != rhs_storage._rates {return false}
         if _storage._backups != rhs_storage._backups {return false}
         if _storage._settings != rhs_storage._settings {return false}
-        if _storage._acceptsControl != rhs_storage._acceptsControl {return false}
-        if _storage._resumesSnapshots != rhs_storage._resumesSnapshots {return false}
         if _storage._wantedSize != rhs_storage._wantedSize {return false}
         if _storage._wantedDigest != rhs_storage._wantedDigest {return false}
         if _storage._isStopping != rhs_storage._isStopping {return false}

@@ -10,8 +10,7 @@
 
 // The commands in Moonraft's log, and the records in its database and data directory (docs/internals/storage-format.md).
 //
-// Members of two releases read these bytes, and so do backups of any age. Never change or reuse a number. Repeated numbers
-// are not packed, because release 0.5 reads them one by one.
+// Members of two releases read these bytes, and so do their backups. Never change or reuse a number.
 
 #if canImport(FoundationEssentials)
 import FoundationEssentials
@@ -82,9 +81,6 @@ package nonisolated struct Format_BeginHistory: Sendable {
 
   /// Microseconds since 1970.
   package var time: UInt64 = 0
-
-  /// The revision at which the history continues, if its restore has left that to the leader. From feature level 0.7 on.
-  package var revision: Int64 = 0
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -921,8 +917,6 @@ package nonisolated struct Format_TermStarts: Sendable {
 
     package var checksum: UInt32 = 0
 
-    package var stateHash: UInt32 = 0
-
     package var unknownFields = SwiftProtobuf.UnknownStorage()
 
     package init() {}
@@ -1079,11 +1073,6 @@ package nonisolated struct Format_HistorySummary: @unchecked Sendable {
     set {_uniqueStorage()._revision = newValue}
   }
 
-  package var stateHash: UInt32 {
-    get {_storage._stateHash}
-    set {_uniqueStorage()._stateHash = newValue}
-  }
-
   package var lastIndex: UInt64 {
     get {_storage._lastIndex}
     set {_uniqueStorage()._lastIndex = newValue}
@@ -1094,7 +1083,6 @@ package nonisolated struct Format_HistorySummary: @unchecked Sendable {
     set {_uniqueStorage()._lastTerm = newValue}
   }
 
-  /// Absent before release 0.7.
   package var lastWrite: Format_ClientWrite {
     get {_storage._lastWrite ?? Format_ClientWrite()}
     set {_uniqueStorage()._lastWrite = newValue}
@@ -1124,9 +1112,6 @@ package nonisolated struct Format_ClientWrite: Sendable {
   /// Seconds since 1970.
   package var second: Int64 = 0
 
-  /// In the database: the applied index at which this was stored. Release 0.6 applies entries and leaves it as it is.
-  package var appliedIndex: UInt64 = 0
-
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -1142,7 +1127,7 @@ package nonisolated struct Format_RevisionTimes: Sendable {
   /// of the row before, the last second to the first, and the revision to that of the row before.
   package var differences: [Int64] = []
 
-  /// From feature level 0.7 on: how far the wall clock has stepped before each row, in seconds. Empty if it never has.
+  /// How far the wall clock has stepped before each row, in seconds. Empty if it never has.
   package var steps: [Int64] = []
 
   /// The steady second since which leaders have measured all steps.
@@ -1343,7 +1328,7 @@ nonisolated extension Format_Concede: SwiftProtobuf.Message, SwiftProtobuf._Mess
 
 nonisolated extension Format_BeginHistory: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".BeginHistory"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}time\0\u{1}revision\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}time\0\u{c}\u{3}\u{1}")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1353,7 +1338,6 @@ nonisolated extension Format_BeginHistory: SwiftProtobuf.Message, SwiftProtobuf.
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularUInt64Field(value: &self.id) }()
       case 2: try { try decoder.decodeSingularUInt64Field(value: &self.time) }()
-      case 3: try { try decoder.decodeSingularInt64Field(value: &self.revision) }()
       default: break
       }
     }
@@ -1366,16 +1350,12 @@ nonisolated extension Format_BeginHistory: SwiftProtobuf.Message, SwiftProtobuf.
     if self.time != 0 {
       try visitor.visitSingularUInt64Field(value: self.time, fieldNumber: 2)
     }
-    if self.revision != 0 {
-      try visitor.visitSingularInt64Field(value: self.revision, fieldNumber: 3)
-    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Format_BeginHistory, rhs: Format_BeginHistory) -> Bool {
     if lhs.id != rhs.id {return false}
     if lhs.time != rhs.time {return false}
-    if lhs.revision != rhs.revision {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1549,7 +1529,7 @@ nonisolated extension Format_PluginConclusion: SwiftProtobuf.Message, SwiftProto
       try visitor.visitSingularUInt64Field(value: self.activation, fieldNumber: 1)
     }
     if !self.absent.isEmpty {
-      try visitor.visitRepeatedUInt64Field(value: self.absent, fieldNumber: 2)
+      try visitor.visitPackedUInt64Field(value: self.absent, fieldNumber: 2)
     }
     if self.member != 0 {
       try visitor.visitSingularUInt64Field(value: self.member, fieldNumber: 3)
@@ -2240,16 +2220,16 @@ nonisolated extension Format_ConfState: SwiftProtobuf.Message, SwiftProtobuf._Me
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
     if !self.voters.isEmpty {
-      try visitor.visitRepeatedUInt64Field(value: self.voters, fieldNumber: 1)
+      try visitor.visitPackedUInt64Field(value: self.voters, fieldNumber: 1)
     }
     if !self.votersOutgoing.isEmpty {
-      try visitor.visitRepeatedUInt64Field(value: self.votersOutgoing, fieldNumber: 2)
+      try visitor.visitPackedUInt64Field(value: self.votersOutgoing, fieldNumber: 2)
     }
     if !self.learners.isEmpty {
-      try visitor.visitRepeatedUInt64Field(value: self.learners, fieldNumber: 3)
+      try visitor.visitPackedUInt64Field(value: self.learners, fieldNumber: 3)
     }
     if !self.learnersNext.isEmpty {
-      try visitor.visitRepeatedUInt64Field(value: self.learnersNext, fieldNumber: 4)
+      try visitor.visitPackedUInt64Field(value: self.learnersNext, fieldNumber: 4)
     }
     if self.autoLeave != false {
       try visitor.visitSingularBoolField(value: self.autoLeave, fieldNumber: 5)
@@ -2838,7 +2818,7 @@ nonisolated extension Format_TermStarts: SwiftProtobuf.Message, SwiftProtobuf._M
 
 nonisolated extension Format_TermStarts.Start: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = Format_TermStarts.protoMessageName + ".Start"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}index\0\u{1}term\0\u{3}previous_term\0\u{1}checksum\0\u{3}state_hash\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}index\0\u{1}term\0\u{3}previous_term\0\u{1}checksum\0\u{c}\u{5}\u{1}")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2850,7 +2830,6 @@ nonisolated extension Format_TermStarts.Start: SwiftProtobuf.Message, SwiftProto
       case 2: try { try decoder.decodeSingularUInt64Field(value: &self.term) }()
       case 3: try { try decoder.decodeSingularUInt64Field(value: &self.previousTerm) }()
       case 4: try { try decoder.decodeSingularUInt32Field(value: &self.checksum) }()
-      case 5: try { try decoder.decodeSingularUInt32Field(value: &self.stateHash) }()
       default: break
       }
     }
@@ -2869,9 +2848,6 @@ nonisolated extension Format_TermStarts.Start: SwiftProtobuf.Message, SwiftProto
     if self.checksum != 0 {
       try visitor.visitSingularUInt32Field(value: self.checksum, fieldNumber: 4)
     }
-    if self.stateHash != 0 {
-      try visitor.visitSingularUInt32Field(value: self.stateHash, fieldNumber: 5)
-    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -2880,7 +2856,6 @@ nonisolated extension Format_TermStarts.Start: SwiftProtobuf.Message, SwiftProto
     if lhs.term != rhs.term {return false}
     if lhs.previousTerm != rhs.previousTerm {return false}
     if lhs.checksum != rhs.checksum {return false}
-    if lhs.stateHash != rhs.stateHash {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -2925,7 +2900,7 @@ nonisolated extension Format_PluginNumbers: SwiftProtobuf.Message, SwiftProtobuf
       try visitor.visitSingularUInt64Field(value: self.activation, fieldNumber: 3)
     }
     if !self.history.isEmpty {
-      try visitor.visitRepeatedUInt64Field(value: self.history, fieldNumber: 4)
+      try visitor.visitPackedUInt64Field(value: self.history, fieldNumber: 4)
     }
     try { if let v = self._pending {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
@@ -3111,7 +3086,7 @@ nonisolated extension Format_Incarnation: SwiftProtobuf.Message, SwiftProtobuf._
 
 nonisolated extension Format_HistorySummary: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".HistorySummary"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}identity\0\u{3}term_starts\0\u{3}applied_index\0\u{3}applied_term\0\u{1}revision\0\u{3}state_hash\0\u{3}last_index\0\u{3}last_term\0\u{3}last_write\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}identity\0\u{3}term_starts\0\u{3}applied_index\0\u{3}applied_term\0\u{1}revision\0\u{4}\u{2}last_index\0\u{3}last_term\0\u{3}last_write\0\u{c}\u{6}\u{1}")
 
   fileprivate class _StorageClass {
     var _identity: Format_HistoryIdentity? = nil
@@ -3119,7 +3094,6 @@ nonisolated extension Format_HistorySummary: SwiftProtobuf.Message, SwiftProtobu
     var _appliedIndex: UInt64 = 0
     var _appliedTerm: UInt64 = 0
     var _revision: Int64 = 0
-    var _stateHash: UInt32 = 0
     var _lastIndex: UInt64 = 0
     var _lastTerm: UInt64 = 0
     var _lastWrite: Format_ClientWrite? = nil
@@ -3138,7 +3112,6 @@ nonisolated extension Format_HistorySummary: SwiftProtobuf.Message, SwiftProtobu
       _appliedIndex = source._appliedIndex
       _appliedTerm = source._appliedTerm
       _revision = source._revision
-      _stateHash = source._stateHash
       _lastIndex = source._lastIndex
       _lastTerm = source._lastTerm
       _lastWrite = source._lastWrite
@@ -3165,7 +3138,6 @@ nonisolated extension Format_HistorySummary: SwiftProtobuf.Message, SwiftProtobu
         case 3: try { try decoder.decodeSingularUInt64Field(value: &_storage._appliedIndex) }()
         case 4: try { try decoder.decodeSingularUInt64Field(value: &_storage._appliedTerm) }()
         case 5: try { try decoder.decodeSingularInt64Field(value: &_storage._revision) }()
-        case 6: try { try decoder.decodeSingularUInt32Field(value: &_storage._stateHash) }()
         case 7: try { try decoder.decodeSingularUInt64Field(value: &_storage._lastIndex) }()
         case 8: try { try decoder.decodeSingularUInt64Field(value: &_storage._lastTerm) }()
         case 9: try { try decoder.decodeSingularMessageField(value: &_storage._lastWrite) }()
@@ -3196,9 +3168,6 @@ nonisolated extension Format_HistorySummary: SwiftProtobuf.Message, SwiftProtobu
       if _storage._revision != 0 {
         try visitor.visitSingularInt64Field(value: _storage._revision, fieldNumber: 5)
       }
-      if _storage._stateHash != 0 {
-        try visitor.visitSingularUInt32Field(value: _storage._stateHash, fieldNumber: 6)
-      }
       if _storage._lastIndex != 0 {
         try visitor.visitSingularUInt64Field(value: _storage._lastIndex, fieldNumber: 7)
       }
@@ -3222,7 +3191,6 @@ nonisolated extension Format_HistorySummary: SwiftProtobuf.Message, SwiftProtobu
         if _storage._appliedIndex != rhs_storage._appliedIndex {return false}
         if _storage._appliedTerm != rhs_storage._appliedTerm {return false}
         if _storage._revision != rhs_storage._revision {return false}
-        if _storage._stateHash != rhs_storage._stateHash {return false}
         if _storage._lastIndex != rhs_storage._lastIndex {return false}
         if _storage._lastTerm != rhs_storage._lastTerm {return false}
         if _storage._lastWrite != rhs_storage._lastWrite {return false}
@@ -3237,7 +3205,7 @@ nonisolated extension Format_HistorySummary: SwiftProtobuf.Message, SwiftProtobu
 
 nonisolated extension Format_ClientWrite: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ClientWrite"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}index\0\u{1}term\0\u{1}second\0\u{3}applied_index\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}index\0\u{1}term\0\u{1}second\0\u{c}\u{4}\u{1}")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -3248,7 +3216,6 @@ nonisolated extension Format_ClientWrite: SwiftProtobuf.Message, SwiftProtobuf._
       case 1: try { try decoder.decodeSingularUInt64Field(value: &self.index) }()
       case 2: try { try decoder.decodeSingularUInt64Field(value: &self.term) }()
       case 3: try { try decoder.decodeSingularInt64Field(value: &self.second) }()
-      case 4: try { try decoder.decodeSingularUInt64Field(value: &self.appliedIndex) }()
       default: break
       }
     }
@@ -3264,9 +3231,6 @@ nonisolated extension Format_ClientWrite: SwiftProtobuf.Message, SwiftProtobuf._
     if self.second != 0 {
       try visitor.visitSingularInt64Field(value: self.second, fieldNumber: 3)
     }
-    if self.appliedIndex != 0 {
-      try visitor.visitSingularUInt64Field(value: self.appliedIndex, fieldNumber: 4)
-    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -3274,7 +3238,6 @@ nonisolated extension Format_ClientWrite: SwiftProtobuf.Message, SwiftProtobuf._
     if lhs.index != rhs.index {return false}
     if lhs.term != rhs.term {return false}
     if lhs.second != rhs.second {return false}
-    if lhs.appliedIndex != rhs.appliedIndex {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

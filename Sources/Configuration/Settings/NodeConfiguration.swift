@@ -150,7 +150,6 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var walSegmentBytes = WALConfiguration().segmentBytes
         package var backendBatchInterval = ReplicaConfiguration().backendInterval
         package var backendBatchLimit = ReplicaConfiguration().backendBatchRecords
-        package var checksums = BackendConfiguration().checksums
         package var compression = BackendConfiguration().compression
         package var corruptCheckTime = Duration.zero
         package var mapBytes = Int(BackendConfiguration().mapBytes)

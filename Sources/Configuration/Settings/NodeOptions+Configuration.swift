@@ -59,7 +59,6 @@ extension NodeOptions {
         replica.archivesEntries = storage.archivesEntries
 
         wal.segmentBytes = settings.storage.walSegmentBytes
-        backend.checksums = settings.storage.checksums
         backend.compression = settings.storage.compression
         backend.memoryBytes = memory.bytes
         scrubInterval = settings.storage.corruptCheckTime == .zero ? nil : settings.storage.corruptCheckTime

@@ -205,7 +205,7 @@ extension Setting {
         ).belonging(to: .cluster, .restart),
         .string(
             "cluster.max-feature-level", \.cluster.maxFeatureLevelName,
-            kind: .choice([NodeConfiguration.Cluster.newestLevelName] + FeatureLevel.allCases.map(\.description)),
+            kind: .choice([NodeConfiguration.Cluster.newestLevelName] + FeatureLevel.all.map { $0.name }),
             """
             The cluster does not rise above this feature level while any member has this setting. Set it to the previous \
             release during an upgrade, and every member can go back. It never lowers the level.
@@ -305,6 +305,6 @@ extension NodeConfiguration.Cluster {
 
     fileprivate var maxFeatureLevelName: String {
         get { maxFeatureLevel?.description ?? Self.newestLevelName }
-        set { maxFeatureLevel = FeatureLevel.allCases.first { $0.description == newValue } }
+        set { maxFeatureLevel = FeatureLevel.all.first { $0.name == newValue }?.level }
     }
 }

@@ -23,16 +23,10 @@ extension Setting {
             uncommitted records.
             """),
         .boolean(
-            "storage.checksums", \.storage.checksums,
-            """
-            Whether the records in the database have checksums. A member converts its database in the background. Switch \
-            this off only to go back, by way of 0.5, to an older release.
-            """),
-        .boolean(
             "storage.compression", \.storage.compression,
             """
-            Whether values are compressed in the database where that saves space. It needs storage.checksums and feature \
-            level 0.6. A change affects new records, and the next defragmentation converts the others.
+            Whether values are compressed in the database where that saves space. A change affects new records, and \
+            the next defragmentation converts the others.
             """),
         .duration(
             "storage.corrupt-check-time", \.storage.corruptCheckTime, in: .zero...(.seconds(365 * 86_400)),

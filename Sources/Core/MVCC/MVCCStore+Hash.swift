@@ -79,7 +79,6 @@ struct HashRead {
         var seen = 0
         var bytes = 0
         var isPaused = false
-        var failure: Revision?
         let reader = session.reader
         try store.scanRecords(from: next, valuesOf: { _ in false }, &session) { found, isTombstone, record in
             if found.main > revision { return false }
@@ -94,17 +93,10 @@ struct HashRead {
                 return true
             }
             addKey(found, isTombstone)
-            guard let extended = reader.extend(hash, with: record) else {
-                failure = found
-                return false
-            }
+            let extended = reader.extend(hash, with: record)
             hash = extended.checksum
             bytes &+= extended.bytes
             return true
-        }
-        if let failure {
-            store.noteDamage(at: failure)
-            throw .corruptRecord(failure)
         }
         return !isPaused
     }

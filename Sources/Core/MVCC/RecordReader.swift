@@ -23,8 +23,8 @@ package protocol RecordReader: AnyObject {
     /// Continues a CRC32C with the whole record that a scan is visiting, even if the scan has left out its value. Outside a
     /// scan it takes `record` as it is.
     ///
-    /// - Returns: also the length of the whole record; nil if it is damaged.
-    func extend(_ checksum: UInt32, with record: UnsafeRawBufferPointer) -> (checksum: UInt32, bytes: Int)?
+    /// - Returns: also the length of the whole record.
+    func extend(_ checksum: UInt32, with record: UnsafeRawBufferPointer) -> (checksum: UInt32, bytes: Int)
     /// Ends the current read transaction.
     func end()
 
@@ -48,7 +48,7 @@ extension RecordReader {
         try scan(from: from, body)
     }
 
-    package func extend(_ checksum: UInt32, with record: UnsafeRawBufferPointer) -> (checksum: UInt32, bytes: Int)? {
+    package func extend(_ checksum: UInt32, with record: UnsafeRawBufferPointer) -> (checksum: UInt32, bytes: Int) {
         (moonraft_crc32c(checksum, record.baseAddress, record.count), record.count)
     }
 

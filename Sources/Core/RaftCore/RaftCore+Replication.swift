@@ -46,7 +46,7 @@ extension RaftCore {
 
     /// Sends the commit index to the member at `position`, if the member does not know it yet.
     mutating func announceCommit(at position: Int) {
-        if policy.sendsNotices, progress[position].needsNotice(of: commitIndex), hasCommittedInTerm {
+        if progress[position].needsNotice(of: commitIndex), hasCommittedInTerm {
             progress[position].reported(commit: commitIndex)
             return sendNow(.committed(index: commitIndex), to: progress[position].id, term: term)
         }

@@ -23,7 +23,7 @@ extension RaftCore {
     mutating func reportReceived(index: LogIndex, to leader: MemberID) {
         let isDue = durability.countAppend(
             noticeInterval: configuration.maxInflightMessages / 4, maxHeld: configuration.maxHeldMessages)
-        if isDue, policy.sendsNotices { sendNow(.received(index: index), to: leader, term: term) }
+        if isDue { sendNow(.received(index: index), to: leader, term: term) }
     }
 
     mutating func handleReceived(index: LogIndex, from peer: MemberID) {

@@ -7,6 +7,4 @@ package struct ReplicationPolicy: Sendable {
     package var offersCommits = false
     /// Whether a heartbeat round for reads may begin while another is in flight.
     package var overlapsReadRounds = false
-    /// Whether to send the messages of RaftCore+SlowDisk.swift. All members must know them.
-    package var sendsNotices = false
 }

@@ -41,7 +41,6 @@ extension Replica {
             membership.retryChanges()
             publish(now)
             // A new cluster opens its port only once its lineage has an id, so this must not wait for a tick.
-            raiseFeatureLevel(now)
             recordLineage(now)
         }
         // Revocations were applied, so there is room for the next ones.
@@ -66,8 +65,8 @@ extension Replica {
             let result = machine.apply(
                 index: entry.index, term: entry.term, data: entry.data, now: time, isAwaited: proposals.mayAwait(tag))
             if machine.hasReadDamage, !isSoleVoter { return false }
-            if case .featureLevelUnsupported(let number) = result.effect {
-                effects.fatal = UnsupportedFeatureLevel(number: number).description
+            if case .featureLevelUnsupported(let level) = result.effect {
+                effects.fatal = UnsupportedFeatureLevel(level).description
                 return false
             }
             if machine.hasFailedOnDamage { failedOnDamage(entry) }

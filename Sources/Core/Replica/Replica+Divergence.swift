@@ -46,9 +46,7 @@ extension Replica {
     func compareHashes(_ now: Instant) {
         for report in integrity.takeOwnReports() { compare(report, of: raft.id, now: now) }
         guard raft.role == .leader, hasAppliedInTerm, !isDamaged, raft.progress.count > 1 else { return }
-        let peers = raft.progress.filter {
-            participation.info(of: $0.id)?.comparesHashes == true
-        }
+        let peers = raft.progress.filter { participation.info(of: $0.id) != nil }
         let current = peers.filter {
             isReachable($0.id) && raft.hasReplicated(membership.management.caughtUpIndex, to: $0.id)
                 && participation.info(of: $0.id)?.isDamaged != true
@@ -87,8 +85,7 @@ extension Replica {
                     "the members have other data after the same log entry, and too few independent copies agree to tell who is "
                         + "right; see \"The members differ\" in \(MemberView.mistakesPage)")
             }
-            let type: AlarmType = mayUse(.version07) ? .dispute : .corrupt
-            for voter in raft.confState.voters { raiseAlarm(type, for: voter, now: now) }
+            for voter in raft.confState.voters { raiseAlarm(.dispute, for: voter, now: now) }
         }
     }
 }

@@ -10,7 +10,7 @@ extension Replica {
 
     /// The highest level that every member supports and permits. A member that is not connected permits none, because
     /// somebody may be taking it back to an earlier release.
-    var commonFeatureLevel: FeatureLevel {
+    private var commonFeatureLevel: FeatureLevel {
         let levels = machine.members.map { member -> FeatureLevel in
             if member.id == raft.id { return peerInfo.permittedFeatureLevel }
             if let level = participation.permittedFeatureLevel(ofDivergedPeer: member.id) { return level }
@@ -23,7 +23,7 @@ extension Replica {
     /// Runs at each tick of a leader.
     func raiseFeatureLevel(_ now: Instant) {
         // A member that is being added has not said yet what it supports.
-        guard !mayUse(.newest), !raft.hasUnappliedChange else { return }
+        guard !mayUse(peerInfo.supportedFeatureLevel), !raft.hasUnappliedChange else { return }
         let level = commonFeatureLevel
         guard !mayUse(level) else { return }
         let before = leaderState.raiseFeatureLevel(to: level)

@@ -61,8 +61,7 @@ extension Replica {
             let admitted = space.admitted(of: entries)
             if !admitted.isEmpty { _ = try clock.propose(admitted, to: &raft, machine) }
             leaderState.quotaLedger.charge(space.cost, through: raft.lastIndex)
-            let isFinal = space.isDiskFull && participation.info(of: request.from)?.knowsFullDisks == true
-            effects.messages += request.rejections(of: space.postponed, isFinal ? .diskFull : .leaderChanged)
+            effects.messages += request.rejections(of: space.postponed, space.isDiskFull ? .diskFull : .leaderChanged)
         } catch {
             switch error {
             case .notLeader, .transferring:

@@ -24,8 +24,8 @@ extension Replica {
         }
         announce { [candidacy = leadership.succession.own.current] in $0.candidacy = candidacy }
         guard raft.role == .leader else { return }
-        let isSettled = serving == .yes && machine.featureLevel >= .version07
-        let target = leadership.succession.review(backend, isStalled: isStalled, isSettled: isSettled, in: situation)
+        let target = leadership.succession.review(
+            backend, isStalled: isStalled, isServing: serving == .yes, in: situation)
         if let target { try? raft.transferLeadership(to: target) }
 
         // A leader resigns when its disk stalls and a quorum has better ones. If all disks are slow, a successor would be no

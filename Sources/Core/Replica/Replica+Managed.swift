@@ -55,7 +55,6 @@ extension Replica {
         case .verify:
             guard integrity.comparison.requestVerification() else { return nil }
             return "a shrink waits until the members have verified their databases"
-                + (mayUse(.version06) ? "" : ", which needs version 0.6 or later")
         case .handOver(let staying):
             return handOver(.unwanted, among: staying) ? "handing over, because this member is not wanted" : nil
         }

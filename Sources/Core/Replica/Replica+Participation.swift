@@ -148,7 +148,7 @@ extension Replica {
         if participation.mustAnnounce(machine.lastWrite) { announceLineage() }
         effects.handshakes += participation.review(precedence, isLeader: isLeader, connected: connected, view, now: now)
         // An entry that is not applied yet may be this very command.
-        if let view, isLeader, hasAppliedInTerm, machine.appliedIndex == raft.lastIndex, mayUse(.version07) {
+        if let view, isLeader, hasAppliedInTerm, machine.appliedIndex == raft.lastIndex {
             let winner = participation.divergedPeers.lastingWinner(view, isUnused: machine.isUnused)
             let lineage = machine.lineage
             if winner != lineage.concededTo { proposeOwn([Command.concede(lineage, to: winner)], now: now) }
@@ -186,13 +186,13 @@ extension Replica {
 
     /// Runs at each tick of a leader.
     func recordLineage(_ now: Instant) {
-        guard machine.isLineagePending || participation.hasDivergedPeers, mayUse(.version06),
+        guard machine.isLineagePending || participation.hasDivergedPeers,
             let lineage = lineageSummary,
             let lastCheck = leaderState.beginLineageCheck(interval: configuration.electionTimeout, now: now)
         else { return }
         if machine.isLineagePending {
             let time = UInt64(clamping: (configuration.wallClockOffset + now.uptime).wholeMicroseconds)
-            proposeOwn(machine.beginHistoryCommand(id: run, time: time, namesRevision: mayUse(.version07)), now: now)
+            proposeOwn(Command.beginHistory(id: run, time: time), now: now)
         }
         for member in participation.membersWithOtherWrites(than: lineage, since: lastCheck) {
             raiseAlarm(.otherHistory, for: member, now: now)
@@ -202,10 +202,5 @@ extension Replica {
     func raiseAlarm(_ type: AlarmType, for member: MemberID, now: Instant) {
         if machine.alarms.contains(Alarm(member: member, type: type)) { return }
         proposeOwn(Command.alarm(.activate, member: member, type: type, origin: .core), now: now)
-    }
-
-    /// Whether the first leader is about to assign the id of this lineage.
-    package var awaitsLineageID: Bool {
-        machine.isLineagePending && max(machine.featureLevel, commonFeatureLevel) >= .version06
     }
 }

@@ -39,7 +39,8 @@ extension Replica {
         guard serving.admits(entry) else { return .stopped }
         // The host has needed time for the scripts. Another leader may have renewed the lease since.
         if let lease = Command.leaseOfScriptedExpiry(entry), !machine.isExpiring(lease) { return .leaderChanged }
-        return mayUse(Command.kind(of: entry)?.featureLevel ?? .oldest) ? nil : .notCapable
+        let level = Command.kind(of: entry).flatMap { machine.configuration.commandLevels[$0] }
+        return level.map(mayUse) == false ? .notCapable : nil
     }
 
     /// Rejects the commands that may not enter the log or that nobody waits for, and returns the others.

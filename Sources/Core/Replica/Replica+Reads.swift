@@ -24,7 +24,7 @@ extension Replica {
             roundTrips: voters.compactMap(liveness.roundTrip), voters: voters.count,
             commitTime: leaderState.pace.commitTime(now: now))
         reads.depth = pipelining.readDepth
-        pipelining.configure(&raft.policy, at: machine.featureLevel, allowsOffers: configuration.offersCommits)
+        pipelining.configure(&raft.policy, allowsOffers: configuration.offersCommits)
     }
 
     /// Starts one confirmation for all collected requests.

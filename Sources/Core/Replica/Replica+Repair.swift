@@ -126,7 +126,6 @@ extension Replica {
         switch message.body {
         case .hashRequest(let request): if message.from == raft.leader { hashRequested(request) }
         case .hashReport(let report): compare(report, of: message.from, now: now)
-        case .obsolete: break
         case .diverged:
             if message.from == raft.leader { found(.diverged, now: now) }
         case .repairRequest(let index): repair(message.from, from: index, now: now)

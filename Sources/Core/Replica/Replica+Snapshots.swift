@@ -101,7 +101,7 @@ extension Replica {
             return
         }
         machine.confState = installing.metadata.confState.encoded
-        // Releases before 0.6 do not record it.
+        // The first commit of a bootstrap or a restore names no origin.
         if machine.origin == 0 { machine.origin = installing.sender }
         raft.installed(snapshot: installing.metadata)
         let compacted = backend.endInstallation()

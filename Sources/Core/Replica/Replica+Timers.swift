@@ -77,7 +77,7 @@ extension Replica {
         recordLineage(now)
         // A change may have waited for an entry that is applied by now.
         membership.retryChanges()
-        if clock.hasSteppedBack(term: raft.term, level: machine.featureLevel) {
+        if clock.hasSteppedBack(term: raft.term) {
             // This entry changes nothing, and only carries the time.
             proposeOwn(Command.leaseCheckpoint([]), now: now)
         }

@@ -83,7 +83,6 @@ package final class Replica {
         if machine.appliedIndex > 0, machine.origin == 0 { machine.origin = raft.id }
         effects.peers = machine.members
         effects.removedPeers = departedMembers
-        if let warning = RestoredRevision.warning(for: machine.store.currentRevision) { effects.warnings = [warning] }
         if hasLeft { membership.removalApplied(now: now) }
         beginBootstrapWait()
         if machine.appliedIndex == raft.appliedIndex { saveMembership() }

@@ -13,7 +13,7 @@ package enum AlarmType: Int32, CaseIterable, Sendable {
     /// etcd has no such type, and clients see it as CORRUPT.
     case otherHistory = 3
     /// `corrupt`, raised by a leader that has compared hashes. A leader also clears it, once a majority of independent
-    /// copies agree. It needs feature level 0.7.
+    /// copies agree.
     case dispute = 4
 
     /// The type whose rules apply to requests.

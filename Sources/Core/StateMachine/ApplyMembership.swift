@@ -100,16 +100,12 @@ extension StateMachine {
     }
 
     /// Applies the name and client URLs that a member publishes. A member cannot add itself, and cannot change its
-    /// vote or its peer URLs. The one exception is a data directory from before the membership was stored: it has
-    /// no members, so the first one to publish itself is added.
+    /// vote or its peer URLs.
     func applyMemberUpdate(_ body: UnsafeRawBufferPointer) throws(ApplyError) -> ApplyResult {
         var member = try Member(body)
-        if let known = memberByID[member.id] {
-            if !known.peerURLs.isEmpty { member.peerURLs = known.peerURLs }
-            member.isLearner = known.isLearner
-        } else if !memberByID.isEmpty || isRemoved(member.id) {
-            throw .memberNotFound
-        }
+        guard let known = memberByID[member.id] else { throw .memberNotFound }
+        if !known.peerURLs.isEmpty { member.peerURLs = known.peerURLs }
+        member.isLearner = known.isLearner
         memberByID[member.id] = member
         persistence.members.insert(member.id)
         return ApplyResult(

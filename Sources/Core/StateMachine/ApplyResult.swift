@@ -78,8 +78,8 @@ package enum ApplyEffect: Equatable, Sendable {
     /// A restored cluster has got its first revision. All earlier ones are compacted.
     case revisionRaised
     case featureLevelRaised
-    /// The entry raises the level to a number that only a later release knows. This member must not apply another entry.
-    case featureLevelUnsupported(UInt32)
+    /// The entry raises the cluster to a level that only a later release knows. This member must not apply another entry.
+    case featureLevelUnsupported(FeatureLevel)
     /// A member published itself, or its peer URLs were changed.
     case memberUpdated(id: MemberID)
     case membershipChanged([MembershipChange])

@@ -100,19 +100,6 @@ package enum Command {
         case concede = 36
         case settings = 37
         case record = 38
-
-        /// The level that the cluster must have before this command enters its log.
-        package var featureLevel: FeatureLevel {
-            switch self {
-            case .put, .deleteRange, .txn, .compact, .leaseGrant, .leaseRevoke, .leaseCheckpoint, .alarm, .memberUpdate,
-                .clusterVersion, .memberURLs, .authEnable, .authDisable, .userAdd, .userDelete, .userChangePassword,
-                .userGrantRole, .userRevokeRole, .roleAdd, .roleDelete, .roleGrantPermission, .roleRevokePermission,
-                .authenticate, .pluginChunk, .pluginSet, .pluginActivate, .pluginVote, .pluginConclude, .importData:
-                .version05
-            case .beginHistory, .raiseFeatureLevel, .pluginLogin: .version06
-            case .concede, .settings, .record: .version07
-            }
-        }
     }
 
     /// Who created a command.

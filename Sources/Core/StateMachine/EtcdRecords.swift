@@ -42,7 +42,7 @@ package enum EtcdRecords {
 }
 
 extension AuthRole {
-    /// etcd sorts permissions by key only. Older releases also store those whose range is empty, which allow nothing.
+    /// etcd sorts permissions by key only. Its older releases also store those whose range is empty, which allow nothing.
     mutating func adaptFromEtcd() {
         permissions.removeAll { !$0.isValid }
         permissions.sort { $0.precedes($1) }

@@ -90,7 +90,7 @@ final class Lease {
     private static let maxSortedForClients = 1_000
 
     /// The value in bucket `lease`: the message `Lease` of proto/formats/state.proto. A checkpoint always has field 4, also
-    /// when it is 0. Version 0.2 writes checkpoints without it.
+    /// when it is 0. etcd's checkpoints lack it.
     var record: [UInt8] {
         var writer = ByteWriter(capacity: 32)
         writer.int64(1, id)

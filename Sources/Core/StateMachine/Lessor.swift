@@ -140,7 +140,7 @@ final class Lessor {
 
     /// Adds a lease read from the backend. `attach` adds its keys afterwards.
     ///
-    /// A record of version 0.2 does not say when its checkpoint was written. Then no time has passed since, so the
+    /// A record from etcd does not say when its checkpoint was written. Then no time has passed since, so the
     /// lease cannot end early. The next commit writes that time, so that later restarts read the same.
     func restore(_ record: LeaseRecord) {
         let ttl = min(

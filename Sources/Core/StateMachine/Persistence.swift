@@ -105,7 +105,7 @@ extension StateMachine {
         if lessor.clock > 0 {
             changes.append(meta(StateKey.leaseClock, StateBytes.bigEndian(UInt64(lessor.clock))))
         }
-        changes.append(meta(StateKey.featureLevel, [featureLevel.rawValue]))
+        changes.append(meta(StateKey.featureLevel, StateBytes.bigEndian(UInt64(featureLevel.number))))
         if importedFrom != 0 { changes.append(meta(StateKey.importedFrom, StateBytes.bigEndian(importedFrom))) }
         if importing != persistence.frozenImport {
             changes.append(
@@ -118,9 +118,7 @@ extension StateMachine {
         }
         changes += settings.changes(since: exchange(&persistence.frozenSettings, with: settings))
         changes += namedRecords.changes(since: exchange(&persistence.frozenRecords, with: namedRecords))
-        var write = lastWrite.proto
-        write.appliedIndex = appliedIndex
-        changes.append(meta(StateKey.lastWrite, write.encoded))
+        changes.append(meta(StateKey.lastWrite, lastWrite.encoded))
         if lineage != persistence.frozenLineage {
             changes.append(meta(StateKey.history, lineage.encoded))
             persistence.frozenLineage = lineage

@@ -9,15 +9,15 @@
 //   meta             finishedCompactRev               the same; written with the last deletes of a compaction
 //   meta             leaseClock                       8 bytes big endian: milliseconds; absent while 0
 //   meta             forcedMembershipIndex            8 bytes big endian; only after `--force-new-cluster`
-//   meta             newestCommand                    1 byte: the feature level (FeatureLevel.swift)
+//   meta             featureLevel                     8 bytes big endian (FeatureLevel.swift); absent means the oldest
 //   meta             import                           24 bytes (Import/ImportState.swift); only during an import
 //   meta             timers                           WriteSets/TimerState.swift; absent until a timer has run
 //   meta             settings                         SettingsHistory.swift; absent until settings are applied
 //   meta             records                          NamedRecords.swift; absent until one is written
-//   meta             history                          Lineage/Lineage.swift; absent in data from before 0.6
-//   meta             lastWrite                        Lineage/ClientWrite.swift; absent in data from before 0.7
+//   meta             history                          Lineage/Lineage.swift
+//   meta             lastWrite                        Lineage/ClientWrite.swift
 //   meta             termStarts                       Lineage/TermStarts.swift
-//   meta             times                            Lineage/RevisionTimes.swift; absent below feature level 0.6
+//   meta             times                            Lineage/RevisionTimes.swift
 //   meta             origin                           8 bytes big endian: the member whose database this one descends from
 //   lease            8 bytes big endian: lease id     leasepb.Lease {1 ID, 2 TTL, 3 RemainingTTL} in seconds, and
 //                                                     4 the lease clock at the last checkpoint, 5 the owner,
@@ -66,8 +66,7 @@ package enum StateKey {
     /// The lease clock in milliseconds, 8 bytes big endian; absent while it is 0. Field 4 of the records in bucket
     /// `lease` refers to it.
     package static let leaseClock = "leaseClock"
-    /// The name is that of release 0.5, which wrote lower numbers than its level, or none.
-    package static let featureLevel = "newestCommand"
+    package static let featureLevel = "featureLevel"
     package static let timers = "timers"
     package static let settings = "settings"
     package static let records = "records"

@@ -44,7 +44,7 @@ extension StateMachine {
         writer.int64(12, lessor.clock)
         writer.nested(13) { auth.encode(into: &$0) }
         if !plugins.isUnused { writer.message(14, plugins.hashedBytes) }
-        writer.uint64(15, UInt64(featureLevel.rawValue))
+        writer.uint64(15, UInt64(featureLevel.number))
         if let importing { writer.message(16, importing.stored) }
         writer.uint64(17, importedFrom)
         writer.data(18, timers.encoded)

@@ -1,6 +1,5 @@
 // Loads the state machine from the backend, at a start or from the snapshot of another member.
 
-import MoonraftFormats
 import MoonraftMVCC
 
 /// Why the state cannot be restored: the backend holds something that this version does not write.
@@ -67,19 +66,11 @@ extension StateMachine {
 
     private func restoreMeta(from buckets: some StateReader) throws(RestoreError) -> StoredMeta {
         var meta = StoredMeta()
-        var levelNumber: UInt32 = 0
-        var write = Format_ClientWrite()
         try buckets.read(.meta) { key, value in
             switch String(decoding: key, as: UTF8.self) {
             case StateKey.leaseClock:
                 guard let clock = StateBytes.number(value).flatMap({ Int64(exactly: $0) }) else { return false }
                 lessor = Lessor(configuration: configuration, clock: clock)
-            case StateKey.featureLevel:
-                guard value.count == 1 else { return false }
-                levelNumber = UInt32(value[0])
-            case StateKey.lastWrite:
-                guard let stored: Format_ClientWrite = try? decodeProto(value) else { return false }
-                write = stored
             case StateKey.timers:
                 guard let table = try? TimerTable(value) else { return false }
                 timers = table
@@ -106,25 +97,20 @@ extension StateMachine {
             }
             return true
         }
-        guard levelNumber <= configuration.supportedFeatureLevel.rawValue else {
-            throw .newerData(UnsupportedFeatureLevel(number: levelNumber))
+        guard meta.featureLevel <= configuration.supportedFeatureLevel else {
+            throw .newerData(UnsupportedFeatureLevel(meta.featureLevel))
         }
-        // A restore by release 0.6 does not store the level that it needs to raise the revision.
-        featureLevel = max(FeatureLevel(atMost: levelNumber), meta.lineage.needsRevisionBump ? .version06 : .oldest)
+        featureLevel = meta.featureLevel
         appliedIndex = meta.appliedIndex
         appliedTerm = meta.appliedTerm
         confState = meta.confState
         forcedMembershipIndex = meta.forcedMembershipIndex
         lineage = meta.lineage
-        lastWrite =
-            write.appliedIndex == appliedIndex
-            ? ClientWrite(proto: write)
-            : ClientWrite(index: appliedIndex, term: appliedTerm, second: times.newestSecond)
-        // A restore by release 0.5 begins a new log, but keeps the term starts of the old one.
-        if meta.termStarts.precede(index: appliedIndex, term: appliedTerm) { termStarts = meta.termStarts }
+        lastWrite = meta.lastWrite ?? ClientWrite(index: appliedIndex, term: appliedTerm, second: times.newestSecond)
+        termStarts = meta.termStarts
         origin = meta.origin
         persistence.frozenLineage = lineage
-        persistence.frozenTermStarts = meta.termStarts
+        persistence.frozenTermStarts = termStarts
         persistence.frozenOrigin = origin
         return meta
     }

@@ -55,7 +55,7 @@ package final class StateMachine {
     /// Each turn asks this. Through `lineage`, another module would copy the whole value.
     package var isLineagePending: Bool { lineage.isPending }
     package var hasConceded: Bool { lineage.concededTo != nil }
-    /// It may differ between members: in data that release 0.6 has written, the last applied entry stands in for it.
+    /// It may differ between members: after a restore or an import, the last applied entry stands in for it.
     package var lastWrite = ClientWrite()
     package internal(set) var termStarts = TermStarts()
     package internal(set) var times = RevisionTimes()
@@ -113,7 +113,7 @@ package final class StateMachine {
         if term != appliedTerm { noteTermStart(index: index, term: term, data: data) }
         noteApplied(index: index, term: term)
         if data.isEmpty { return ApplyResult(revision: store.currentRevision) }
-        if let time = Command.time(of: data) { times.note(time, revision: store.currentRevision, level: featureLevel) }
+        if let time = Command.time(of: data) { times.note(time, revision: store.currentRevision) }
         let operationsBefore = operations.total
         defer { if operations.total &- operationsBefore > 1 { operations.transactions &+= 1 } }
         let revisionBefore = store.currentRevision

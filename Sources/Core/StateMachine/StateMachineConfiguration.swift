@@ -38,8 +38,10 @@ package struct StateMachineConfiguration: Sendable {
 
     package static let defaultQuotaBytes: Int64 = 2 * 1024 * 1024 * 1024
 
-    /// The simulator and tests lower this to act as an earlier release.
+    /// The simulator and tests raise this to act as a later release.
     package var supportedFeatureLevel = FeatureLevel.newest
+    /// The level that the cluster must have before a command enters its log, if that is not the oldest one.
+    package var commandLevels: [Command.Kind: FeatureLevel] = [:]
 
     package init() {}
 

@@ -21,18 +21,12 @@ package struct StoredMeta: Equatable, Sendable {
     package var termStarts = TermStarts()
     /// See `StateMachine.origin`.
     package var origin: MemberID = 0
-    /// The number of the feature level, which may be that of a later release; nil if none is stored.
-    private var levelNumber: UInt8?
+    /// It may be that of a later release.
+    package var featureLevel = FeatureLevel.oldest
+    /// Nil until the state machine has run on a restored or imported database.
+    package var lastWrite: ClientWrite?
 
     package init() {}
-
-    /// The stored level, as far as this release knows it.
-    package var featureLevel: FeatureLevel { FeatureLevel(atMost: UInt32(levelNumber ?? 0)) }
-
-    /// A level never falls.
-    package mutating func raiseFeatureLevel(to level: FeatureLevel) {
-        levelNumber = max(levelNumber ?? 0, level.rawValue)
-    }
 
     /// Reads below this revision are rejected.
     package var compactRevision: Int64 { max(scheduledCompactRevision, finishedCompactRevision) }
@@ -56,7 +50,12 @@ package struct StoredMeta: Equatable, Sendable {
             return Self.take(Self.revision(value), &finishedCompactRevision)
         case StateKey.forcedMembershipIndex:
             return Self.take(StateBytes.number(value), &forcedMembershipIndex)
-        case StateKey.featureLevel: levelNumber = value.first
+        case StateKey.featureLevel:
+            let number = StateBytes.number(value).flatMap { UInt32(exactly: $0) }
+            return Self.take(number.map(FeatureLevel.init), &featureLevel)
+        case StateKey.lastWrite:
+            lastWrite = try? ClientWrite(value)
+            return lastWrite != nil
         case StateKey.history: return Self.take(try? Lineage(value), &lineage)
         case StateKey.termStarts: return Self.take(try? TermStarts(value), &termStarts)
         case StateKey.origin: return Self.take(StateBytes.number(value).map { MemberID($0) }, &origin)
@@ -81,8 +80,10 @@ package struct StoredMeta: Equatable, Sendable {
             BucketChange(bucket: .meta, key: [UInt8](key.utf8), value: value)
         }
         func revision(_ number: Int64) -> [UInt8]? { number < 0 ? nil : StateBytes.revision(number) }
-        let level = levelNumber.map { [meta(StateKey.featureLevel, [$0])] } ?? []
-        return level + [
+        return [
+            meta(
+                StateKey.featureLevel,
+                featureLevel == .oldest ? nil : StateBytes.bigEndian(UInt64(featureLevel.number))),
             meta(StateKey.confState, confState),
             meta(StateKey.appliedIndex, StateBytes.bigEndian(appliedIndex)),
             meta(
@@ -93,6 +94,7 @@ package struct StoredMeta: Equatable, Sendable {
                 StateKey.forcedMembershipIndex,
                 forcedMembershipIndex == 0 ? nil : StateBytes.bigEndian(forcedMembershipIndex)),
             meta(StateKey.history, lineage == Lineage() ? nil : lineage.encoded),
+            meta(StateKey.lastWrite, lastWrite?.encoded),
             meta(StateKey.origin, origin == 0 ? nil : StateBytes.bigEndian(origin.rawValue)),
             meta(StateKey.scheduledCompactRevision, revision(scheduledCompactRevision)),
             meta(StateKey.appliedTerm, StateBytes.bigEndian(appliedTerm)),

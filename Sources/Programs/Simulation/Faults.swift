@@ -259,7 +259,6 @@ extension Simulation {
             member.lastingFault = nil
             member.stalledUntil = 0
             if let process = member.process { resume(member, process) } else { start(member) }
-            upgradeIfNeeded(member)
         }
     }
 }

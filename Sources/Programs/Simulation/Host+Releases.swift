@@ -1,8 +1,14 @@
 // In some runs, members of two feature levels form one cluster, as during an upgrade. Until the operator ends the upgrade, each
 // start picks the previous release, or this one with the level held back. So members also go back and forth.
+// The simulator acts as a release with one level more than the real programs know.
 
 import MoonraftReplica
 import MoonraftStateMachine
+
+extension FeatureLevel {
+    /// The level of a later release.
+    static let next = FeatureLevel(number: newest.number + 1)
+}
 
 /// What a member's process runs.
 enum Release {
@@ -14,19 +20,8 @@ enum Release {
 
 extension Simulation {
     func chooseRelease() -> Release {
-        // The scripts of mistakes expect the alarms of the newest level.
         guard mistake == nil, let end = knobs.upgradeEnd, now < end else { return .current }
-        return mustBeUpgraded || !hostRandom.chance(500) ? .held : .previous
-    }
-
-    /// A managed cluster cannot shrink while the members that stay run the previous release, which does not compare hashes.
-    /// So the operator upgrades them when the faults end.
-    private var mustBeUpgraded: Bool { isQuiet && !pods.isEmpty }
-
-    /// Ends the process of a member that must be upgraded. It starts again by itself.
-    func upgradeIfNeeded(_ member: SimulatedMember) {
-        guard mustBeUpgraded, member.process?.replica.peerInfo.supportedFeatureLevel == .oldest else { return }
-        stop(member, losesPower: false)
+        return hostRandom.chance(500) ? .previous : .held
     }
 
     /// Checks that the level has risen only with the consent of every member.

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Glibc
 import MoonraftSettings
+import MoonraftStorage
 import MoonraftTOML
 import MoonraftTracing
 
@@ -19,6 +20,7 @@ struct CheckCommand: ParsableCommand {
         let configurations = try file.loadMembers(settings)
         var printed: Set<String> = []
         for loaded in configurations {
+            try StoredFormats.check(dataDirectory: loaded.configuration.member.dataDirectory)
             let whose = configurations.count > 1 ? "\(loaded.configuration.member.name): " : ""
             let warnings = try loaded.warnings + ConfigurationReview(of: loaded).run()
             for warning in warnings where printed.insert(warning).inserted {

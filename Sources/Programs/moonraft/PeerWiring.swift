@@ -75,7 +75,7 @@ final class PeerWiring: PeerLinks, PeerInbox {
         PeerIdentity(
             clusterID: 0, memberID: 0, name: settings.member.name,
             peerURLs: settings.peers.advertise.map(\.description),
-            productVersion: ProductVersion.moonraft, lowestVersion: ProductVersion.lowestPeer,
+            productVersion: ProductVersion.moonraft,
             clusterToken: settings.cluster.initialToken)
     }
 

@@ -13,6 +13,7 @@ import MoonraftLogging
 import MoonraftNode
 import MoonraftRPC
 import MoonraftSettings
+import MoonraftStorage
 import MoonraftThreads
 
 struct ServeCommand: ParsableCommand {
@@ -52,6 +53,7 @@ struct ServeCommand: ParsableCommand {
         let unusable = Rejoining.takeUnusableDirectory()
         let loaded = try LoadedConfiguration(flags, names: .system(patience: Self.nameWaitSeconds))
         let settings = loaded.configuration
+        try StoredFormats.check(dataDirectory: settings.member.dataDirectory)
         // Block the signals before any thread starts. A thread that does not block them would end the process.
         let signals = SignalWaiter([SIGTERM, SIGINT, SIGHUP, SignalWaiter.wakeUp])
         let output = try LogOutput(outputs: settings.log.outputs)

@@ -136,7 +136,11 @@ struct RevisionOptions: ParsableArguments {
         if outcome.isRaisedLater {
             print("The first leader raises the revision above all that earlier restores have used")
         }
-        if let warning = RestoredRevision.warning(for: outcome.revision) { print("Warning: \(warning)") }
+        if outcome.isFromOlderRelease {
+            print(
+                "Warning: a release before 0.8 saved this file. Its shared plugins, the state of their jobs, and its "
+                    + "replicated settings were not restored; see UPGRADING.md")
+        }
         if let bump, bump > 0 {
             print("An earlier restore may have used these revisions. Without --bump-revision, they are always new")
         }

@@ -24,7 +24,6 @@ struct VersionCommand: ParsableCommand {
         """
         \(line)
         commit            \(String(cString: moonraft_commit()))
-        oldest peer       \(ProductVersion.lowestPeer)
         peer protocol     \(PeerTransport.protocolVersion)
         commands          format \(Command.formatVersion)
         feature levels    \(FeatureLevel.oldest) to \(FeatureLevel.newest)

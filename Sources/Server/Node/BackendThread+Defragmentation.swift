@@ -31,9 +31,6 @@ extension BackendThread {
     /// The maximum number of deletions recorded during a rebuild (64 MB).
     private static let maxNotedDeletions = 4_000_000
 
-    /// The format for the next rebuild.
-    var wantsChecksums: Bool { backend.configuration.checksums }
-
     /// Rebuilds the file. The new file holds every commit queued before this call and every commit made during the
     /// rebuild.
     ///
@@ -44,15 +41,12 @@ extension BackendThread {
         performWithoutLimit { [self] backend in
             do {
                 let before = try backend.sizes()
-                let checksums = wantsChecksums
-                let converts = checksums != backend.hasChecksums
-                guard before.freePages > 0 || converts else { return done(.done) }
+                guard before.freePages > 0 else { return done(.done) }
                 let directory = backend.path
                 // A defragmentation gives space back, so it may use nearly all that is free.
                 volume?.lendBallast(toFree: before.inUseBytes + Self.rebuildMarginBytes)
                 try DiskSpace.check(directory, for: before.inUseBytes, leaving: Self.rebuildMarginBytes)
-                let rebuild = try BackendRebuild(
-                    of: backend, checksums: checksums, allowing: status.featureLevel.compression)
+                let rebuild = try BackendRebuild(of: backend)
                 rebuildNotes.withLock { $0 = RebuildState() }
                 let start = Instant.now
                 status.backend.defragmentedBytes.store(0, ordering: .relaxed)
@@ -72,7 +66,6 @@ extension BackendThread {
                             status.backend.defragmentations.observe(took)
                             let after = status.backend.fileBytes.load(ordering: .relaxed)
                             report(.defragmented(from: before.allocatedBytes, to: after, took: took))
-                            if converts { report(.databaseConverted(hasChecksums: checksums)) }
                         }
                         done(outcome)
                     }

@@ -162,8 +162,7 @@ final class BackendThread: Sendable {
         var shortage: BackendError?
         for attempt in 1... {
             do throws(BackendError) {
-                return try backend.update(allowing: status.featureLevel.compression) {
-                    transaction throws(BackendError) in
+                return try backend.update { transaction throws(BackendError) in
                     let deadline = isBehind ? Instant.now + Self.compressionTimeWhenBehind : nil
                     try transaction.write(pending, compressingUntil: deadline)
                 }
@@ -212,7 +211,6 @@ final class BackendThread: Sendable {
     }
 
     func publishSizes() {
-        status.backend.hasChecksums.store(backend.hasChecksums, ordering: .relaxed)
         guard let sizes = try? backend.sizes() else { return }
         status.backend.fileBytes.store(sizes.allocatedBytes, ordering: .relaxed)
         status.backend.measuredBytesInUse.store(sizes.inUseBytes, ordering: .relaxed)

@@ -42,17 +42,6 @@ extension BackendTransaction {
     }
 }
 
-extension FeatureLevel {
-    /// The newest form of records that all members can read. They may get any member's file as a snapshot.
-    package var compression: Compression {
-        switch self {
-        case .version05: .plain
-        case .version06: .zstd
-        case .version07: .lz4
-        }
-    }
-}
-
 extension StateBucket {
     /// The named database that holds this bucket.
     var stored: BackendBucket {

@@ -48,7 +48,7 @@ package enum ForceNewCluster {
     package static func run(_ options: NodeOptions) throws(NodeStartError) -> Outcome? {
         do {
             let disk = PosixDisk()
-            let directory = try DataDirectory(root: options.dataDirectory, disk: disk)
+            let directory = try DataDirectory(checking: options.dataDirectory)
             defer { try? directory.close() }
             guard try WAL.exists(disk: disk, directory: directory.wal) else { return nil }
             let backend = try Backend(path: directory.database, configuration: options.backend)

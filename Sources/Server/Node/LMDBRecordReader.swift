@@ -85,7 +85,7 @@ package final class LMDBRecordReader: RecordReader {
         if !isSound { throw .corruptRecord(Revision(position)) }
     }
 
-    package func extend(_ checksum: UInt32, with record: UnsafeRawBufferPointer) -> (checksum: UInt32, bytes: Int)? {
+    package func extend(_ checksum: UInt32, with record: UnsafeRawBufferPointer) -> (checksum: UInt32, bytes: Int) {
         reader.extend(checksum, with: record)
     }
 

@@ -37,7 +37,7 @@ extension NodeStartError {
         rejoin = .unusable(termFile?.metadata?.clusterID ?? Formation.unknownCluster, reason: description)
     }
 
-    /// Whether the files are wrong. A full disk, a missing permission or a newer format is no reason to give them up.
+    /// Whether the files are wrong. A full disk, a missing permission or another format is no reason to give them up.
     private static func concernsContents(_ error: any Error) -> Bool {
         switch error {
         case is RecoveryError, is MoonraftRaftCore.RestoreError, is MoonraftStateMachine.RestoreError: true

@@ -37,7 +37,7 @@ struct OpenedData {
     }
 
     init(options: NodeOptions, fatal: @escaping FatalHandler) throws {
-        directory = try DataDirectory(root: options.dataDirectory, disk: PosixDisk())
+        directory = try DataDirectory(checking: options.dataDirectory)
         var options = options
         let space = DiskSpace.usage(directory.member)
         options.wal = DiskBudget.fit(options.wal, freeBytes: space?.free ?? .max)

@@ -6,8 +6,6 @@ import CMoonraftSupport
 package enum ProductVersion {
     /// Moonraft's own version.
     package static let moonraft = MOONRAFT_VERSION
-    /// The oldest peer version that this release works with.
-    package static let lowestPeer = "0.5.0"
     /// The etcd release whose API this node implements. Clients decide by it which calls they may make.
     package static let server = "3.7.1"
     package static let cluster = "3.7.0"

@@ -47,11 +47,9 @@ struct ReceivedSnapshots: Sendable {
         let file = try disk.open(path, .read)
         defer { try? disk.close(file) }
         var meta = StoredMeta()
-        var format: UInt32?
         let records = Array(BackendBucket.key.name.utf8)
         let data = try BackendFile(disk: disk, file: file, byteCount: try disk.size(file), isLive: true)
         try data.walk { bucket, key, value throws(BackendFileError) in
-            // A file without checksums must at least decode.
             let isSound: Bool
             if bucket == records {
                 isSound =
@@ -61,16 +59,12 @@ struct ReceivedSnapshots: Sendable {
             } else if let state = StateBucket(rawValue: String(decoding: bucket, as: UTF8.self)), state != .meta {
                 isSound = StoredState.isSound(state, key, value)
             } else {
-                if key.elementsEqual(Backend.formatKey.utf8) { format = value.reduce(0) { $0 &<< 8 | UInt32($1) } }
                 isSound = meta.read(key, value)
             }
             guard isSound else {
                 throw BackendFileError(
                     "bucket \(String(decoding: bucket, as: UTF8.self))", "a record cannot be decoded")
             }
-        }
-        guard let format, (Backend.plainFormatVersion...Backend.formatVersion).contains(format) else {
-            throw BackendError.unsupportedFormat(path: path, found: format, supported: Backend.formatVersion)
         }
         guard meta.appliedIndex == metadata.index, meta.appliedTerm == metadata.term else {
             throw BackendFileError("bucket meta", "is at entry \(meta.appliedIndex), not \(metadata.index)")

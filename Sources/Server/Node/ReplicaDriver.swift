@@ -181,11 +181,11 @@ final class ReplicaDriver {
                 _ = parts.mailbox.offer(.syncMeasured(time))
             }
         }
+        publishTimes()
         // Publish an installed snapshot before the entries applied on top of it. In the other order, watchers would
         // treat the snapshot's events as already seen.
         if let revision = effects.restoredRevision { restored(revision) }
         for applied in effects.applied { publish(applied) }
-        if replica.machine.times.newestRow != publishedTimes { publishTimes() }
         if isAuthOutdated { publishAuth() }
         if arePluginsOutdated { publishPlugins() }
         // A member that has not received the membership yet keeps the peers it was started with.
@@ -408,8 +408,11 @@ final class ReplicaDriver {
     private func publishTimers() { parts.status.replicated.timers.withLock { $0 = replica.machine.timers } }
 
     private func publishTimes() {
-        publishedTimes = replica.machine.times.newestRow
-        parts.status.replicated.times.withLock { $0 = replica.machine.times }
+        if replica.machine.times.newestRow != publishedTimes {
+            publishedTimes = replica.machine.times.newestRow
+            parts.status.replicated.times.withLock { $0 = replica.machine.times }
+        }
+        parts.status.replicated.timedRevision.store(replica.machine.store.currentRevision, ordering: .releasing)
     }
 
     private func publishAlarms() {

@@ -1,4 +1,4 @@
-// Verifies the database in the background, and keeps it in the format that the settings ask for.
+// Verifies the database in the background.
 //
 // Reads find damage only in the records that they need. A record that nobody reads could rot on one member after the
 // other, until no good copy is left.
@@ -28,8 +28,6 @@ final class Scrubber: Sendable {
         /// What to post after the next whole pass. A later request replaces an earlier one.
         var afterNextPass: ReplicaInput?
         var pinned: Result<BackendCheck, BackendError>?
-        /// When a conversion may be requested again, and the wait before that; nil while none is needed.
-        var conversion: (next: Instant, waits: Backoff)?
     }
 
     private static let stepBytes = 1 << 20
@@ -37,8 +35,6 @@ final class Scrubber: Sendable {
     private static let bytesPerSecond: UInt64 = 4 << 20
     /// The shortest time from one pass to the next, unless `corrupt-check-time` is set.
     private static let defaultInterval = Duration.seconds(10)
-    /// The waits before a conversion is requested again, for example after a failure on a full disk.
-    private static let conversionWaits = Backoff(first: .seconds(2), max: .seconds(300))
 
     private let backend: BackendThread
     private let replica: Mailbox<ReplicaInput>
@@ -140,8 +136,7 @@ final class Scrubber: Sendable {
     /// Waits until the deadline or a call of `hurry`. Returns false after a stop.
     private func wait(until deadline: Instant, _ schedule: inout Schedule) -> Bool {
         repeat {
-            convertIfDue(&schedule)
-            receive(until: min(deadline, Instant.now + .milliseconds(500)), &schedule)
+            receive(until: deadline, &schedule)
         } while !schedule.isStopped && !schedule.isHurried && Instant.now < deadline
         return !schedule.isStopped
     }
@@ -161,24 +156,4 @@ final class Scrubber: Sendable {
             }
         }
     }
-
-    /// A defragmentation writes the new file in the wanted format.
-    private func convertIfDue(_ schedule: inout Schedule) {
-        guard backend.wantsChecksums != backend.backend.hasChecksums else { return schedule.conversion = nil }
-        let now = Instant.now
-        guard now >= schedule.conversion?.next ?? .distantPast,
-            !backend.status.backend.isDefragmenting.load(ordering: .relaxed),
-            !backend.status.isDamaged.load(ordering: .relaxed), replica.offer(.defragment(ConversionWaiter()))
-        else { return }
-        var waits = schedule.conversion?.waits ?? Self.conversionWaits
-        let wait = waits.next()
-        schedule.conversion = (now + wait, waits)
-    }
-}
-
-/// Nobody waits for a conversion. The log reports how it has ended.
-private final class ConversionWaiter: ResponseWaiter {
-    let loopIndex = 0
-
-    func replicaResponded(_ response: Result<String?, NodeError>) {}
 }

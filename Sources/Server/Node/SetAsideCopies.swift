@@ -34,6 +34,7 @@ struct SetAsideCopies: Sendable {
 
     /// Nil for a copy of another cluster, and for one with a database that a repair has replaced.
     private func summary(of path: String) throws -> LineageSummary? {
+        try StoredFormats.check(member: path)
         let disk = PosixDisk()
         guard try WALTermFile(disk: disk, directory: path).metadata?.clusterID == clusterID,
             try !disk.list(path).contains(where: { $0.hasSuffix(".mdb") }),

@@ -32,10 +32,9 @@ package final class CredentialWorker: Sendable {
 
     /// Starts the thread. Its hooks read the store of `node`, so callers of ``authenticate(_:for:_:drop:)`` must wait
     /// for a read index first.
-    package func start(_ set: PluginSet, _ node: Node, _ times: WriteTimes) throws {
+    package func start(_ set: PluginSet, _ node: Node) throws {
         // The thread is the only user from here on.
-        let box = Handover(
-            try PolicyStoreView(node, times))
+        let box = Handover(try PolicyStoreView(node))
         worker.start(name: "credentials") { [self] in run(set, box.value) }
     }
 

@@ -52,7 +52,6 @@ package final class PluginThread: Sendable {
     private let sharedFeeds: SharedFeeds
     private let sinkDirectory: String
     private let reserve: AuditReserve
-    private let times: WriteTimes
     /// The prefix of request ids in the log.
     private let idPrefix: String
     private let logger: Logger
@@ -78,14 +77,13 @@ package final class PluginThread: Sendable {
     private static let notActivated = RPCStatus.auditFailure(of: "audit", "the plugins of the cluster have not started")
 
     package init(
-        node: Node, sharedFeeds: SharedFeeds, sinkDirectory: String, times: WriteTimes, idPrefix: String,
+        node: Node, sharedFeeds: SharedFeeds, sinkDirectory: String, idPrefix: String,
         startID: String, watchdog: PluginWatchdog, logger: Logger, fatal: @escaping FatalHandler
     ) {
         self.watchdog = watchdog
         self.node = node
         nodeAudit = NodeAudit(node, startID: startID)
         self.sharedFeeds = sharedFeeds
-        self.times = times
         self.idPrefix = idPrefix
         self.sinkDirectory = sinkDirectory
         reserve = AuditReserve(directory: sinkDirectory)
@@ -105,12 +103,12 @@ package final class PluginThread: Sendable {
 
     /// Builds the VMs on the calling thread, so that an error stops the start of the node, then starts the thread.
     package func start(_ set: PluginSet) throws {
-        let view = try PolicyStoreView(node, times)
+        let view = try PolicyStoreView(node)
         let plugins = try prepare(set).value
         try plugins.start(storeView: view)
         fillReserve(plugins)
         let deliveries = EventDeliveries(
-            node: node, shared: sharedFeeds, sinkDirectory: sinkDirectory, isFirstRun: times.isEmpty, logger: logger,
+            node: node, shared: sharedFeeds, sinkDirectory: sinkDirectory, logger: logger,
             fatal: fatal)
         watch(plugins, deliveries)
         let box = Handover((plugins: plugins, deliveries: deliveries, view: view))
@@ -293,7 +291,6 @@ package final class PluginThread: Sendable {
                 deliveries.finish(plugins, before: Instant.now + Self.finishTimeout) {
                     watchdog.begin(.maintenance)
                 }
-                saveTimes(isLast: true)
                 writeSummaries(plugins, isLast: true)
                 return plugins.shutdown()
             }
@@ -305,7 +302,6 @@ package final class PluginThread: Sendable {
                 nextTick = now + Self.tickInterval
                 watchdog.begin(.maintenance)
                 tick(plugins)
-                saveTimes()
                 deliveries.store(plugins)
                 publish(deliveries)
             }
@@ -367,17 +363,6 @@ package final class PluginThread: Sendable {
     private func fillReserve(_ plugins: EventHooks) {
         // A defragmentation counts on the space that was free when it began.
         if plugins.requiresRecords, !node.status.backend.isDefragmenting.load(ordering: .relaxed) { reserve.fill() }
-    }
-
-    private func saveTimes(isLast: Bool = false) {
-        let now = timeSince1970().inSeconds
-        // The watchdog notes the time once a second, but the file must not lag behind it.
-        if let revision = node.trustedRevision { times.note(revision, now: now) }
-        do throws(SinkError) {
-            try times.save(now: now, isLast: isLast)
-        } catch {
-            logger.error("cannot save the times of revisions", metadata: ["error": "\(error.message)"])
-        }
     }
 
     private func watch(_ plugins: EventHooks, _ deliveries: EventDeliveries) {

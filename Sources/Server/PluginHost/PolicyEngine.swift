@@ -53,8 +53,6 @@ package final class PolicyEngine: Sendable {
     private let reloadTurn = Mutex(())
     /// A reload begins again if the cluster activates a set meanwhile.
     private static let maxReloadAttempts = 5
-    /// When revisions were written.
-    package let times: WriteTimes
     /// Identifies this run of the process in audit records.
     package let startID: String
     private let environment: PluginEnvironment
@@ -73,10 +71,9 @@ package final class PolicyEngine: Sendable {
         self.directory = directory
         self.logger = logger
         self.node = node
-        times = WriteTimes(directory: environment.sinkDirectory, clusterID: node.clusterID)
         startID = String(timeSince1970().wholeMilliseconds, radix: 36)
         thread = PluginThread(
-            node: node, sharedFeeds: sharedFeeds, sinkDirectory: environment.sinkDirectory, times: times,
+            node: node, sharedFeeds: sharedFeeds, sinkDirectory: environment.sinkDirectory,
             idPrefix: environment.idPrefix, startID: startID,
             watchdog: PluginWatchdog(
                 timeout: environment.auditTimeout, sinkDirectory: environment.sinkDirectory, logger: logger),
@@ -90,19 +87,13 @@ package final class PolicyEngine: Sendable {
 
     /// Starts the threads; throws when a plugin's sink or a reader of the store cannot be opened.
     package func start() throws {
-        do {
-            try times.load()
-        } catch {
-            logger.warning("the ages of keys start anew", metadata: ["reason": "\(error)"])
-        }
         node.subscribe(to: holder.current.keySubscriptions)
         try thread.start(holder.current)
-        try worker.start(holder.current, node, times)
+        try worker.start(holder.current, node)
         holder.current.refreshKeySets()
         // Request hooks depend on these, so a stalled disk must not stop them.
-        thread.watchdog.start { [times, node, environment, holder] in
+        thread.watchdog.start { [environment, holder] in
             holder.current.refreshKeySets()
-            if let revision = node.trustedRevision { times.note(revision, now: timeSince1970().inSeconds) }
             environment.rates.share()
         }
     }
@@ -323,13 +314,6 @@ package final class PolicyEngine: Sendable {
             holder.current, statistics, required: required.load(ordering: .relaxed),
             evaluatedAgain: evaluatedAgain.load(ordering: .relaxed), conflicts: conflicts.load(ordering: .relaxed),
             timers: node.status.replicated.timers.withLock { $0 }, to: &out)
-    }
-}
-
-extension WriteTimes {
-    /// When a revision was written, as ``PolicyStoreView`` reports it.
-    package func written(_ revision: Int64) -> (after: Double?, before: Double) {
-        written(revision, now: timeSince1970().inSeconds)
     }
 }
 

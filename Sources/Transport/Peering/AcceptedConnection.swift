@@ -122,10 +122,8 @@ final class AcceptedConnection: PeerConnectionOwner {
     }
 
     private func receivedPing(_ payload: [UInt8], _ connection: PeerConnection) {
-        if case .control = state {
-            pong(PeerClock.payload(ping: payload, wallTime: context.configuration.wallTime()), connection)
-        }
-        pong(payload, connection)
+        guard case .control = state else { return pong(payload, connection) }
+        pong(PeerClock.payload(ping: payload, wallTime: context.configuration.wallTime()), connection)
     }
 
     private func pong(_ payload: [UInt8], _ connection: PeerConnection) {

@@ -124,7 +124,7 @@ final class ControlLink: PeerConnectionOwner {
             let message = (try? Hello(decoding: payload, isRejection: true))?.rejection?.message
             connection.close("refused: \(printable(message ?? ""))")
         case (.pong, .open):
-            guard let roundTrip = pinger.pong(payload, at: .now()) else { return peerClock.receive(payload) }
+            guard let roundTrip = pinger.pong(peerClock.receive(payload), at: .now()) else { return }
             backoff.reset()
             compareClocks(roundTrip: roundTrip)
             counters.roundTrip.observe(roundTrip)

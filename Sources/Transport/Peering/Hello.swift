@@ -1,7 +1,7 @@
 // The payload of hello, welcome and rejection frames.
 //
 //   offset 0   "MRPEER"
-//   offset 6   protocol version, 2 bytes little endian, currently 1
+//   offset 6   protocol version, 2 bytes little endian, currently 2
 //   offset 8   the message `Hello` of proto/formats/peer.proto
 
 import MoonraftBase
@@ -18,7 +18,8 @@ enum PeerPurpose: UInt64 { case messages = 1, snapshot, lookup, control, query }
 enum RejectionCode: UInt64 {
     case malformed = 1
     case protocolVersion = 2
-    case productVersion = 3
+    /// The release of one of the two does not support the cluster's feature level.
+    case oldRelease = 3
     case clusterMismatch = 4
 
     case targetMismatch = 6
@@ -74,6 +75,9 @@ enum HelloError: Error, Equatable {
     var message: String {
         switch self {
         case .notMoonraft: "no Moonraft handshake"
+        case .protocolVersion(let version) where version < Hello.protocolVersion:
+            "the peer runs a release before 0.8 (peer protocol version \(version)), which cannot be in one cluster with "
+                + "this release; see UPGRADING.md"
         case .protocolVersion(let version):
             "peer protocol version \(version), this member speaks \(Hello.protocolVersion)"
         case .malformed: "malformed handshake"
@@ -84,7 +88,7 @@ enum HelloError: Error, Equatable {
 /// The first frame in each direction.
 struct Hello: Equatable {
     static let magic = Array("MRPEER".utf8)
-    static let protocolVersion: UInt16 = 1
+    static let protocolVersion: UInt16 = 2
     /// The maximum number of URLs and plugins. A Hello with more is malformed.
     static let maxURLs = 64
     static let maxPlugins = 1024
@@ -95,7 +99,7 @@ struct Hello: Equatable {
     var members: [Member] = []
     var rejection: Rejection?
 
-    /// In a hello, and in the welcome to a lookup.
+    /// In the welcome to a lookup.
     var hasLeader = false
 
     func encoded() -> [UInt8] { Self.magic + littleEndianBytes(Self.protocolVersion) + proto.encoded }
@@ -108,8 +112,6 @@ struct Hello: Equatable {
         hello.knowsLeader = hasLeader
         hello.rejectionCode = rejection?.code?.rawValue ?? 0
         hello.rejectionMessage = rejection?.message ?? ""
-        hello.acceptsControl = purpose == .messages
-        hello.resumesSnapshots = purpose == .snapshot
         sender.write(to: &hello)
         sender.peerInfo.write(to: &hello)
         return hello
@@ -118,8 +120,6 @@ struct Hello: Equatable {
     /// What the replica needs to know of this Hello.
     func forReplica(handshake: UInt64? = nil) -> PeerHello {
         var hello = PeerHello(peer: sender.memberID, peerInfo: sender.peerInfo, handshake: handshake)
-        // Release 0.5 says only whether it has a leader. A member that dials others is not alone.
-        if sender.peerInfo.lineage == nil, hasLeader { hello.peerInfo.precedence.activeVoters = 2 }
         hello.peerURLs = sender.asMember.peerURLs
         return hello
     }
@@ -157,7 +157,7 @@ extension PeerIdentity {
         else { return nil }
         self.init(
             clusterID: hello.clusterID, memberID: MemberID(hello.memberID), name: hello.name, peerURLs: hello.peerUrls,
-            productVersion: hello.productVersion, lowestVersion: hello.lowestVersion, clusterToken: hello.clusterToken,
+            productVersion: hello.productVersion, clusterToken: hello.clusterToken,
             plugins: hello.plugins)
         feeds = hello.feeds
         rates = hello.rates
@@ -174,7 +174,6 @@ extension PeerIdentity {
         hello.name = name
         hello.peerUrls = peerURLs
         hello.productVersion = productVersion
-        hello.lowestVersion = lowestVersion
         hello.clusterToken = clusterToken
         hello.run = run
         hello.plugins = plugins
@@ -198,8 +197,8 @@ extension PeerInfo {
         }
         incarnation = hello.incarnation
         isWaiting = hello.isWaiting
-        supportedFeatureLevel = FeatureLevel(atMost: hello.supportedFeatureLevel)
-        maxFeatureLevel = hello.maxFeatureLevel == 0 ? nil : FeatureLevel(atMost: hello.maxFeatureLevel)
+        supportedFeatureLevel = FeatureLevel(number: hello.supportedFeatureLevel)
+        maxFeatureLevel = hello.maxFeatureLevel == 0 ? nil : FeatureLevel(number: hello.maxFeatureLevel)
         membershipIndex = hello.membershipIndex
         wanted.size = Int(clamping: hello.wantedSize)
         wanted.digest = hello.wantedDigest
@@ -219,8 +218,8 @@ extension PeerInfo {
         if let lineage { hello.history = lineage.proto }
         hello.incarnation = incarnation
         hello.isWaiting = isWaiting
-        hello.supportedFeatureLevel = UInt32(supportedFeatureLevel.rawValue)
-        hello.maxFeatureLevel = UInt32(maxFeatureLevel?.rawValue ?? 0)
+        hello.supportedFeatureLevel = supportedFeatureLevel.number
+        hello.maxFeatureLevel = maxFeatureLevel?.number ?? 0
         hello.membershipIndex = membershipIndex
         hello.wantedSize = UInt64(wanted.size)
         hello.wantedDigest = wanted.digest

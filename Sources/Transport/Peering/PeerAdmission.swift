@@ -34,7 +34,6 @@ enum PeerAdmission {
         _ hello: Hello, own: PeerIdentity, directory: PeerDirectory
     ) throws(Rejection) {
         let peer = hello.sender
-        try versions(peer, own)
         // A joining member knows neither the cluster id nor its own id.
         if hello.purpose == .lookup { return }
         if own.asksToJoin { throw Rejection(code: .waiting, message: "\(own.name) is not a member yet") }
@@ -103,27 +102,12 @@ enum PeerAdmission {
         _ welcome: Hello, target: MemberID, own: PeerIdentity
     ) throws(Rejection) {
         let peer = welcome.sender
-        try versions(peer, own)
         try cluster(peer, own)
         guard peer.memberID == target else {
             throw Rejection(
                 code: .targetMismatch,
                 message: "\(peer.description) responds in place of member \(target)")
         }
-    }
-
-    private static func versions(_ peer: PeerIdentity, _ own: PeerIdentity) throws(Rejection) {
-        let text = """
-            product version mismatch: \(peer.description) has \(printable(peer.productVersion)) and needs at \
-            least \(printable(peer.lowestVersion)), this member (\(own.name)) has \(own.productVersion) and \
-            needs at least \(own.lowestVersion)
-            """
-        guard let theirs = ReleaseVersion(peer.productVersion),
-            let theirLowest = ReleaseVersion(peer.lowestVersion),
-            let ours = ReleaseVersion(own.productVersion),
-            let ourLowest = ReleaseVersion(own.lowestVersion),
-            theirs >= ourLowest, ours >= theirLowest
-        else { throw Rejection(code: .productVersion, message: text) }
     }
 
     /// The token only goes into the ids at the bootstrap. Here it can explain why they differ.
@@ -146,7 +130,7 @@ extension RejectionCode {
         case .otherDirectory: self = .otherDirectory
         case .otherHistory: self = .otherHistory
         case .removed: self = .removed
-        case .oldRelease: self = .productVersion
+        case .oldRelease: self = .oldRelease
         case .waiting: self = .waiting
         }
     }

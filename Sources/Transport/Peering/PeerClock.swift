@@ -1,6 +1,6 @@
 import MoonraftBase
 
-/// Compares the wall clock of a peer with this member's. The peer sends it just before each pong of a control connection.
+/// Compares the wall clock of a peer with this member's. The peer sends it in each pong of a control connection.
 struct PeerClock {
     /// A larger difference is logged, as in etcd (server/etcdserver/api/rafthttp/probing_status.go).
     static let maxOffset = Duration.seconds(1)
@@ -9,15 +9,16 @@ struct PeerClock {
     private var received: Duration?
     private var isReported = false
 
-    /// The payload of an additional pong. Release 0.6 ignores it, because it equals no ping.
+    /// The payload of such a pong.
     static func payload(ping: [UInt8], wallTime: Duration) -> [UInt8] {
         ping + littleEndianBytes(UInt64(clamping: wallTime.wholeMicroseconds))
     }
 
-    /// Takes the peer's time from a pong that has one.
-    mutating func receive(_ payload: UnsafeRawBufferPointer) {
-        guard payload.count == Self.payloadSize else { return }
+    /// Takes the peer's time from a pong, and returns the payload of its ping.
+    mutating func receive(_ payload: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
+        guard payload.count == Self.payloadSize else { return payload }
         received = .microseconds(UInt64(littleEndian: payload.loadUnaligned(fromByteOffset: 8, as: UInt64.self)))
+        return UnsafeRawBufferPointer(rebasing: payload[..<8])
     }
 
     /// How far the peer's clock is at least ahead, or behind if negative; nil if the peer has sent no time. It has read its clock

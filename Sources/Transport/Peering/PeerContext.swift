@@ -60,9 +60,7 @@ final class PeerContext {
 
     /// Sends the dialler's first frame.
     func sendHello(_ connection: PeerConnection, _ purpose: PeerPurpose, target: MemberID) {
-        var hello = Hello(purpose: purpose, sender: identity, targetID: target)
-        hello.hasLeader = inbox.lookup().hasLeader
-        connection.send(.hello, hello.encoded())
+        connection.send(.hello, Hello(purpose: purpose, sender: identity, targetID: target).encoded())
     }
 
     /// Checks the response of the dialled member.

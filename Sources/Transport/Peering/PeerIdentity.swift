@@ -14,8 +14,6 @@ package struct PeerIdentity: Sendable, Equatable {
     package var name: String
     package var peerURLs: [String]
     package var productVersion: String
-    /// The oldest product version that this member works with.
-    package var lowestVersion: String
     /// Empty when it was not set. It is not compared then.
     package var clusterToken: String
 
@@ -39,7 +37,7 @@ package struct PeerIdentity: Sendable, Equatable {
 
     package init(
         clusterID: UInt64, memberID: MemberID, name: String, peerURLs: [String],
-        productVersion: String, lowestVersion: String, clusterToken: String = "",
+        productVersion: String, clusterToken: String = "",
         plugins: [String] = []
     ) {
         self.clusterID = clusterID
@@ -47,7 +45,6 @@ package struct PeerIdentity: Sendable, Equatable {
         self.name = name
         self.peerURLs = peerURLs
         self.productVersion = productVersion
-        self.lowestVersion = lowestVersion
         self.clusterToken = clusterToken
         self.plugins = plugins
     }
@@ -82,24 +79,6 @@ package struct ClusterDescription: Sendable, Equatable {
         self.clusterID = clusterID
         self.members = members
         self.version = version
-    }
-}
-
-/// `major.minor.patch`. Ignores everything after a `-` or `+`.
-struct ReleaseVersion: Comparable {
-    private let numbers: [Int]
-
-    /// Nil when the text is not a version.
-    init?(_ text: String) {
-        let core = text.prefix { $0 != "-" && $0 != "+" }
-        let parts = core.split(separator: ".", omittingEmptySubsequences: false)
-        let numbers = parts.compactMap { UInt32($0).map(Int.init) }
-        guard parts.count == 3, numbers.count == 3 else { return nil }
-        self.numbers = numbers
-    }
-
-    static func < (left: Self, right: Self) -> Bool {
-        left.numbers.lexicographicallyPrecedes(right.numbers)
     }
 }
 

@@ -266,9 +266,14 @@ final class PeerLink: PeerConnectionOwner {
     }
 
     private func rejected(_ payload: UnsafeRawBufferPointer, _ connection: PeerConnection) {
-        guard let response = try? Hello(decoding: payload, isRejection: true),
-            let rejection = response.rejection
-        else { return connection.close("malformed rejection") }
+        let response: Hello
+        do throws(HelloError) {
+            response = try Hello(decoding: payload, isRejection: true)
+        } catch {
+            rejection = Rejection(code: .protocolVersion, message: error.message)
+            return connection.close(error.message)
+        }
+        guard let rejection = response.rejection else { return connection.close("malformed rejection") }
         let own = context.identity
         let peer = response.sender
         var hello = response.forReplica()

@@ -75,16 +75,15 @@ def snapshot(client):
 # ---- Compression ----
 
 def test_compression_changes_the_size_and_nothing_else(start):
-    levels = [["--cluster.max-feature-level", level] for level in ("0.5", "0.6")]
-    clients = [start(*flags).client() for flags in ([], ["--storage.compression=false"], *levels)]
+    clients = [start(*flags).client() for flags in ([], ["--storage.compression=false"])]
     for client in clients:
         pairs = fill(client, documents(500))
         assert listed(client) == pairs
         with client.watch() as watch:
             watch.open(PREFIX, END, start_revision=2)
             assert {event.kv.key: event.kv.value for event in watch.events(500)} == pairs
-    lz4, switched_off, held_back, zstd = map(size_in_use, clients)
-    assert 5 * max(lz4, zstd) < min(switched_off, held_back)
+    compressed, switched_off = map(size_in_use, clients)
+    assert 5 * compressed < switched_off
     assert len({client.call("Maintenance.HashKV").hash for client in clients}) == 1
     assert len(snapshot(clients[0])) == len(snapshot(clients[1]))
 

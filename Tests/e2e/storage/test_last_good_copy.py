@@ -91,11 +91,11 @@ def test_two_of_three_voters_elect_a_leader_although_a_learner_was_added_during_
 def test_two_managed_members_that_differ_repair_nothing_until_the_operator_has_chosen(tmp_path):
     site = Site(tmp_path)
     for member in site:
-        member.flags += ["--storage.checksums=false", "--corrupt-check-time", "1s"]
+        member.flags += ["--corrupt-check-time", "1s"]
     ids = site.form(2)
     wrong, right = site[:2]
     put_value(wrong)
-    damage(wrong.data, VALUE)
+    damage(wrong.data, VALUE, keeps_checksum_right=True)
     until(lambda: alarms(right) == corrupt(*ids.values()))
     assert "alarm activated: CORRUPT" in right.page("/readyz")[1]
     assert not any("repair started" in member.log_text() for member in site[:2])
@@ -108,13 +108,13 @@ def test_two_managed_members_that_differ_repair_nothing_until_the_operator_has_c
 
 @pytest.mark.long
 def test_the_values_of_a_member_that_was_outvoted_can_be_read_out_of_its_old_database(tmp_path):
-    site = form(tmp_path, "--storage.checksums=false", "--corrupt-check-time", "1s")
+    site = form(tmp_path, "--corrupt-check-time", "1s")
     leader, outvoted, _ = site.roles()
     put_value(leader)
     # Copies of the first member count as independent only after all three have agreed.
     before = metric(leader, "moonraft_hash_comparisons_total")
     until(lambda: metric(leader, "moonraft_hash_comparisons_total") >= before + 12)
-    damage(outvoted.data, VALUE)
+    damage(outvoted.data, VALUE, keeps_checksum_right=True)
     says(outvoted, "repair finished")
     assert read(outvoted, b"key") == {b"key": VALUE}
 

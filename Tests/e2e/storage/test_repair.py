@@ -5,7 +5,6 @@ Method: flip bits in the database files of real members, while they run and whil
 
 import hashlib
 import json
-import re
 import os
 import shutil
 import time
@@ -18,24 +17,17 @@ from bitrot import metric
 from cluster import Cluster
 from clusters import FLAGS, accepts, ctl, http_status, leader_and_followers
 from harness import ETCDCTL_35, Server, compare, eventually, failure, moonctl_binary, put_op, refused, run, run_to_end
+from mistakes import flip_bit
 from production import Production
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(150)]
 KEY, VALUE = b"/account/alice", b"balance=100 and nothing else"
-PLAIN = ["--storage.checksums=false"]
 #: Only the read under test may find the damage.
 NO_SCRUB = ["--corrupt-check-time", "1h"]
 
 
-def flip(path, text=VALUE):
-    """Flips a bit of this text wherever the file holds it, because a free page may have an older copy."""
-    with open(path, "r+b") as file:
-        content = file.read()
-        places = [found.start() for found in re.finditer(re.escape(text), content)]
-        for at in places:
-            file.seek(at + 8)
-            file.write(bytes([content[at + 8] ^ 8]))
-    assert places
+def flip(path, text=VALUE, keeps_checksum_right=False):
+    flip_bit(path, text, at=8, mask=8, keeps_checksum_right=keeps_checksum_right)
 
 
 def database(member):
@@ -157,31 +149,27 @@ def test_a_damaged_snapshot_replaces_nothing(tmp_path, binary):
 
 
 @pytest.mark.parametrize("is_overwritten", [False, True], ids=["current", "history"])
-def test_a_value_that_changed_before_the_upgrade_is_found_by_comparison(tmp_path, binary, is_overwritten):
-    """Without checksums nothing is wrong with the file, and the conversion gives the wrong value a right checksum."""
-    with Cluster(tmp_path, flags=PLAIN + ["--corrupt-check-time", "1s"] * is_overwritten) as cluster:
+def test_a_wrong_value_with_a_right_checksum_is_found_by_comparison(tmp_path, binary, is_overwritten):
+    with Cluster(tmp_path, flags=["--corrupt-check-time", "1s"] * is_overwritten) as cluster:
         write(cluster.start())
         victim = cluster.followers()[0]
         if is_overwritten:
             victim.client.put(KEY, b"newer")
         victim.terminate()
-        flip(database(victim))
-        cluster.flags = []
+        flip(database(victim), keeps_checksum_right=True)
         victim.spawn()
         eventually(lambda: "repair finished" in victim.log_text() and accepts(victim), 40)
         assert victim.client.get(KEY, revision=2).value == VALUE
         assert "differs from that of the majority" in victim.log_text()
-        # The good copy came from a member without checksums.
-        eventually(lambda: metric(victim, "moonraft_database_checksums") == 1, 20)
         assert ctl(cluster, "alarm", "list").stdout == ""
 
 
 def test_two_members_that_differ_raise_the_alarm(tmp_path, binary):
-    with Cluster(tmp_path, size=2, flags=PLAIN) as cluster:
+    with Cluster(tmp_path, size=2) as cluster:
         write(cluster.start())
         victim = cluster.followers()[0]
         victim.terminate()
-        flip(database(victim))
+        flip(database(victim), keeps_checksum_right=True)
         victim.spawn()
         for member in cluster.list():
             eventually(lambda: metric(member, 'moonraft_alarms{type="CORRUPT"}') == 1, 30)
@@ -195,12 +183,12 @@ def test_two_members_that_differ_raise_the_alarm(tmp_path, binary):
 
 @pytest.mark.long
 def test_two_of_three_that_differ_raise_the_alarm_until_the_third_has_decided(tmp_path, binary):
-    with Cluster(tmp_path, flags=PLAIN) as cluster:
+    with Cluster(tmp_path) as cluster:
         write(cluster.start())
         leader, (victim, third) = leader_and_followers(cluster)
         victim.terminate()
         third.kill()
-        flip(database(victim))
+        flip(database(victim), keeps_checksum_right=True)
         victim.spawn()
         eventually(lambda: metric(leader, 'moonraft_alarms{type="CORRUPT"}') == 1, 30)
         third.spawn()
@@ -310,12 +298,3 @@ def test_damage_reaches_no_backup(single, tmp_path):
     backup.write_bytes(data + hashlib.sha256(data).digest())
     result = run([single.command()[0], "snapshot", "verify", str(backup)], check=False)
     assert result.returncode != 0 and "revision 3_0: the record fails its checksum" in result.stderr
-
-
-def test_the_database_is_converted_in_both_directions(single):
-    for flags, checksums in ((PLAIN, 0), ([], 1)):
-        single.flags = flags
-        with single.start().client() as client:
-            eventually(lambda: metric(single, "moonraft_database_checksums") == checksums, 20)
-            assert client.get(KEY).value == VALUE
-        single.terminate()

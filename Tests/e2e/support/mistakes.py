@@ -87,14 +87,32 @@ def holds(directory, value):
     return any(value in path.read_bytes() for path in [*directory.glob("db/data.mdb"), *directory.glob("wal/*.wal")])
 
 
-def damage(data, value):
+def flip_bit(path, value, at=0, mask=1, keeps_checksum_right=False):
+    """Flips a bit of the value wherever the file holds it, because a free page may have an older copy.
+
+    With a right checksum, only a comparison of the members finds it. The value must then be a whole one, without a lease.
+    """
+    # A CRC is linear, so the checksum changes by the CRC32C of the change. It follows the 4 bytes of the record's identity.
+    change = mask
+    for _ in range(8 * (len(value) - at + 4)):
+        change = change >> 1 ^ (0x82F63B78 if change & 1 else 0)
+    with open(path, "r+b") as file:
+        content = file.read()
+        places = [found.start() for found in re.finditer(re.escape(value), content)]
+        for start in places:
+            os.pwrite(file.fileno(), bytes([value[at] ^ mask]), start + at)
+            if keeps_checksum_right:
+                place = start + len(value) + 4
+                checksum = int.from_bytes(content[place:place + 4], "little") ^ change
+                os.pwrite(file.fileno(), checksum.to_bytes(4, "little"), place)
+    assert places
+
+
+def damage(data, value, keeps_checksum_right=False):
     """Flips a bit of the value, once the database in this data directory has it."""
     path = data / "member/db/data.mdb"
     until(lambda: value in path.read_bytes())
-    with open(path, "r+b") as file:
-        for found in re.finditer(re.escape(value), file.read()):
-            file.seek(found.start())
-            file.write(bytes([value[0] ^ 1]))
+    flip_bit(path, value, keeps_checksum_right=keeps_checksum_right)
 
 
 def copy_volume(source, target):

@@ -8,23 +8,20 @@ cluster. Clients show a certificate that names no user, and log in as root.
 import shutil
 import ssl
 from pathlib import Path
-from typing import NamedTuple
 
 import grpc
 
 from accounts import FLAGS as CHEAP_HASHES, bearing, password, switch_on, token
 from certificates import Authority, SecureClient
-from harness import ROOT, SERVER_BINARY, Server, eventually, moonctl_binary, run, start_all
+from harness import ROOT, Server, eventually, moonctl_binary, run, start_all
 from receivers import Webhook
 
 #: Every plugin evaluates requests to all keys, but rejects only below /policy/, which the main suites do not use.
-INDEX = """
+BINDINGS = """
 [[plugin]]
 name = "index"
 config = {{ source = "/indexed/users/", prefix = "/indexed/by-city/", by = "city" }}
-"""
 
-BINDINGS = INDEX + """
 [[plugin]]
 name = "auth"
 config = {{ default = "allow", rules = [{{ prefix = "/policy/hidden/", access = "deny", users = ["guest"] }}] }}
@@ -56,19 +53,13 @@ config = {{ url = "{changes}" }}
 """
 
 
-class Release(NamedTuple):
-    server: Path
-    moonctl: Path
-    plugins: Path
-
-
 class ProductionMember(Server):
     """One member of the profile. Its clients have TLS and the token of root."""
 
     def __init__(self, production, name, flags):
         directory = production.directory / name
         directory.mkdir(parents=True)
-        super().__init__(directory, name=name, flags=flags, program=production.release.server)
+        super().__init__(directory, name=name, flags=flags)
         self.production = production
         self.url, self.peer_scheme = "https://" + self.address, "https"
         self.tls = production.tls
@@ -129,8 +120,7 @@ class ProductionMember(Server):
 class Production:
     """The three members, their certificate authority, and the receiver of their change feed."""
 
-    def __init__(self, directory, flags=(), release=None):
-        self.release = release or Release(SERVER_BINARY, moonctl_binary(), ROOT / "plugins")
+    def __init__(self, directory, flags=()):
         self.directory = Path(directory)
         self.authority = Authority(self.directory / "authority")
         self.identity = self.authority.issue("workstation")
@@ -160,11 +150,9 @@ class Production:
         with self.members[0].stranger() as client:
             switch_on(client)
         path = self.directory / "plugins.toml"
-        if not (self.release.plugins / "index").exists():    # release 0.6
-            bindings = bindings.replace(INDEX, "")
         path.write_text(bindings.format(changes=self.changes.url))
         # A push runs the tests of each package, which takes most of a minute in a debug build.
-        plugins = shutil.copytree(self.release.plugins, self.directory / "bundled-plugins",
+        plugins = shutil.copytree(ROOT / "plugins", self.directory / "bundled-plugins",
                                   ignore=shutil.ignore_patterns("*_test.lua"), dirs_exist_ok=True)
         packages = sorted(manifest.parent for manifest in plugins.glob("*/plugin.toml"))
         self.ctl("plugin", "push", *packages, "--bindings", path, "--replace")
@@ -174,7 +162,7 @@ class Production:
     def ctl(self, *arguments, **options):
         """Runs moonctl as root on the first member that runs."""
         member = next(member for member in self.members if member.alive())
-        return run([self.release.moonctl, *member.ctl_flags, "--command-timeout", "30s", *arguments], timeout=60, **options)
+        return run([moonctl_binary(), *member.ctl_flags, "--command-timeout", "30s", *arguments], timeout=60, **options)
 
     def follower(self):
         return next(member for member in self.members if member.alive() and not member.is_leader())

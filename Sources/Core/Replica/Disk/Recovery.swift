@@ -115,8 +115,6 @@ package struct Recovered {
             tornTail = opened.tornTail
             logLoss = opened.loss
             kept.voidMembershipChanges(through: machine.forcedMembershipIndex)
-            machine.applyCommandsSkippedByRelease05(
-                kept.entries.lazy.filter { $0.index <= applied && $0.kind == .normal }.map(\.data))
             if wal.snapshot.index > applied {
                 isStateLost = try !Self.catchUp(
                     machine, with: wal.snapshot, host: host, options: options, mayRepair: membership != nil)
@@ -274,12 +272,7 @@ package struct Recovered {
             }
             confState = stored
         } else if machine.appliedIndex > 0 {
-            guard machine.members.allSatisfy({ $0.id == id }) else {
-                throw RecoveryError(description: "the backend has no list of voters")
-            }
-            // A data directory of a single member, written before the membership was stored.
-            confState = ConfState(voters: [id])
-            machine.confState = confState.encoded
+            throw RecoveryError(description: "the backend has no list of voters")
         } else {
             confState = ConfState()
         }

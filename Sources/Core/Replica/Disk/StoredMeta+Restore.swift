@@ -10,8 +10,6 @@ extension StoredMeta {
     package mutating func raiseRevisionByClock(memberCount: Int, time: UInt64) {
         // Several members are restored at different times, and must all begin with the same revision. Their leader raises it.
         lineage.needsRevisionBump = memberCount > 1
-        // The leader could not raise the level for that while a member is missing.
-        if lineage.needsRevisionBump { raiseFeatureLevel(to: .version07) }
         currentRevision =
             lineage.needsRevisionBump ? currentRevision &+ 1 : RestoredRevision.after(currentRevision, at: time)
         scheduledCompactRevision = currentRevision
@@ -22,6 +20,7 @@ extension StoredMeta {
         self.lineage = lineage
         forcedMembershipIndex = 0
         termStarts = TermStarts()
+        lastWrite = nil
         origin = 0
         confState =
             ConfState(

@@ -164,15 +164,14 @@ struct Succession {
 
     /// Decides at a tick whether the leader must hand over, or should because another member has been better for long enough.
     ///
-    /// - Parameter isSettled: whether the cluster serves, and all members report their candidacy and manual moves.
     /// - Returns: the target of the transfer to begin.
-    mutating func review(_ backend: BackendWork, isStalled: Bool, isSettled: Bool, in situation: Situation) -> MemberID?
+    mutating func review(_ backend: BackendWork, isStalled: Bool, isServing: Bool, in situation: Situation) -> MemberID?
     {
         let raft = situation.raft
         if raft.isHalted { return begin(.damaged, in: situation) }
         if isStalled { return begin(backend.schedule.isBacklogFull ? .backendStalled : .logStalled, in: situation) }
         if backend.disk.shouldHandOver { return begin(.diskFull, in: situation) }
-        guard isSettled, !raft.hasUnappliedChange, !raft.confState.isJoint else { return nil }
+        guard isServing, !raft.hasUnappliedChange, !raft.confState.isJoint else { return nil }
         return makeWayForBetterMember(in: situation)
     }
 

@@ -27,7 +27,7 @@ package enum NodeError: UInt8, Error, Sendable, Equatable, CaseIterable {
     case tooManyLearners = 18
     /// The cluster's feature level is too low for the command.
     case notCapable = 19
-    /// No quorum has room on its disks for the command. Versions before 0.7 do not know this error.
+    /// No quorum has room on its disks for the command.
     case diskFull = 20
 }
 

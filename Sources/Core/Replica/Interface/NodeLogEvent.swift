@@ -52,8 +52,6 @@ package enum NodeLogEvent: Sendable, Equatable {
     case repairWaits(since: Duration, leader: MemberName?, isLeader: Bool)
     case repairRequested(MemberName)
     case repairFinished(revision: Int64, took: Duration)
-    /// The database was rebuilt in the format with checksums, or in the one without.
-    case databaseConverted(hasChecksums: Bool)
     /// From now on, members of a release without this level cannot take part.
     case featureLevelRaised(FeatureLevel)
     /// Keys have ended without the writes of plugins that follow them.
@@ -133,7 +131,7 @@ extension NodeLogEvent {
         case .snapshotReceived: Topic(kind: .snapshot)
         case .recordDamaged(let revision, let key, _):
             Topic(kind: .damage, subject: UInt64(truncatingIfNeeded: revision &+ Int64(key.hashValue)))
-        case .databaseDamaged, .damageGone, .databaseConverted: Topic(kind: .damage)
+        case .databaseDamaged, .damageGone: Topic(kind: .damage)
         case .repairStarted, .repairWaits, .repairFinished: Topic(kind: .repair)
         case .repairRequested(let member): Topic(kind: .repair, subject: member.id.rawValue)
         case .longReadEnded: Topic(kind: .snapshot, subject: 1)

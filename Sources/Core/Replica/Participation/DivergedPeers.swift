@@ -20,7 +20,7 @@ struct DivergedPeer: Equatable {
 
     var id: MemberID { hello.peer }
     var precedence: Precedence { hello.peerInfo.precedence }
-    /// Release 0.5 shows none, and counts as the oldest.
+    /// A member that has lost its state shows none, and counts as the oldest.
     var lineage: LineageSummary { hello.peerInfo.lineage ?? LineageSummary() }
     var isServing: Bool { precedence.hasLeader && !precedence.hasConceded }
 
@@ -40,12 +40,9 @@ struct DivergedPeer: Equatable {
         if side.isUnused != precedence.isUnused { return side.isUnused }
         // Without a leader only serializable reads are left. Clients would take them for an earlier state of the other side.
         guard side.hasLeader else { return conflict != .beginning }
-        // Release 0.6 does not compare writes, and must come to the same result.
-        if lineage.lastWrite != nil {
-            let theirs = Claim(of: lineage, against: own)
-            let ours = Claim(of: own, against: lineage)
-            if theirs != ours { return theirs > ours }
-        }
+        let theirs = Claim(of: lineage, against: own)
+        let ours = Claim(of: own, against: lineage)
+        if theirs != ours { return theirs > ours }
         return precedence.activeVoters == side.activeVoters ? isOlder : precedence.activeVoters > side.activeVoters
     }
 }
@@ -59,7 +56,8 @@ private enum Claim: Comparable {
 
     init(of own: LineageSummary, against other: LineageSummary) {
         let inherited = own.identity.isChild(of: other.identity, by: .force) ? own.identity.forkIndex : 0
-        guard let write = own.lastWrite, write.index > inherited, own.hasWrites(missingFrom: other) else {
+        let write = own.lastWrite
+        guard write.index > inherited, own.hasWrites(missingFrom: other) else {
             self = .nothing
             return
         }

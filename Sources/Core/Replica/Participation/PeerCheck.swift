@@ -94,7 +94,7 @@ struct PeerCheck {
         if let known = own.incarnations[peer] { return theirs.incarnation != known }
         // After an import from etcd no incarnation is known.
         let isEmpty = (theirs.lineage?.appliedIndex ?? theirs.membershipIndex) <= RaftLog.bootstrap.snapshotIndex
-        return isEmpty && theirs.supportedFeatureLevel >= .version06 && !view.holdsNothing
+        return isEmpty && !view.holdsNothing
             && view.member(peer)?.hasTakenPart(in: view.lineage?.identity) == true
     }
 

@@ -1,4 +1,4 @@
-/// How well a member would lead, as it says in its Hello. Versions before 0.7 say nothing, which gives the defaults.
+/// How well a member would lead, as it says in its Hello.
 package struct Candidacy: Equatable, Sendable {
     /// The operator's preference (`cluster.leader-priority`). Higher is better.
     package var priority = 0

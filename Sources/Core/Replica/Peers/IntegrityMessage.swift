@@ -51,15 +51,12 @@ package struct IntegrityMessage: Sendable, Equatable {
     package var body: Body
 
     package enum Body: Sendable, Equatable {
-        /// Sent only to members that support feature level 0.6.
         case hashRequest(HashRequest)
         case hashReport(HashReport)
         /// The leader reports that the receiver's hash differs from that of the majority.
         case diverged
         /// A damaged member asks the leader for a snapshot at this index or a later one.
         case repairRequest(index: LogIndex)
-        /// A hash or a request for one from a release before 0.6. It is ignored.
-        case obsolete
     }
 
     package init(from: MemberID, to: MemberID, body: Body) {
@@ -77,7 +74,6 @@ extension IntegrityMessage.Body {
         case .hashReport: .hashReport
         case .diverged: .diverged
         case .repairRequest: .repairRequest
-        case .obsolete: .oldHash
         }
     }
 
@@ -92,7 +88,7 @@ extension IntegrityMessage.Body {
             writer.varint(report.round)
             writer.varint(report.hash)
             writer.fixed64(report.origin.rawValue)
-        case .diverged, .obsolete: break
+        case .diverged: break
         case .repairRequest(let index): writer.varint(index)
         }
     }
@@ -110,9 +106,6 @@ extension IntegrityMessage.Body {
                     round: try reader.varint(), hash: try reader.varint(), origin: MemberID(try reader.fixed64())))
         case .diverged: self = .diverged
         case .repairRequest: self = .repairRequest(index: try reader.varint())
-        case .oldCompactionHash, .oldHashRequest, .oldHash, .oldHistoryHash:
-            while reader.remaining > 0 { _ = try reader.byte() }
-            self = .obsolete
         default: throw .unknownKind(kind.rawValue)
         }
     }

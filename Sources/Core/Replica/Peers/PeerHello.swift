@@ -24,12 +24,12 @@ package struct PeerInfo: Equatable, Sendable {
     /// While it waits for that: the voters that have announced their stop, and have left. A member that has restarted since
     /// would take them for crashed.
     package var stoppedVoters: [MemberID] = []
-    /// Nil while the member has no state, and for versions before 0.6.
+    /// Nil while the member has no state.
     package var lineage: LineageSummary?
     package var precedence = Precedence()
     /// Whether its database is damaged.
     package var isDamaged = false
-    /// Whether its disk has no room for writes that add data. Versions before 0.7 never say so.
+    /// Whether its disk has no room for writes that add data.
     package var isDiskFull = false
     package var candidacy = Candidacy()
     /// The last term whose leader a client of this member has chosen; 0 for none.
@@ -38,19 +38,13 @@ package struct PeerInfo: Equatable, Sendable {
     package init() {}
 
     /// The highest level to which this member lets the cluster rise.
-    var permittedFeatureLevel: FeatureLevel { min(supportedFeatureLevel, maxFeatureLevel ?? .newest) }
-
-    /// Hashes are not stored, so two members compare them whatever the cluster's level is.
-    var comparesHashes: Bool { supportedFeatureLevel >= .version06 }
-
-    /// Whether it can decode `NodeError.diskFull`.
-    var knowsFullDisks: Bool { supportedFeatureLevel >= .version07 }
+    var permittedFeatureLevel: FeatureLevel { min(supportedFeatureLevel, maxFeatureLevel ?? supportedFeatureLevel) }
 
     /// Whether this membership is later than that of `other`. It may then have members that `other` does not know yet.
     package func knowsLaterMembership(than other: PeerInfo) -> Bool { membershipIndex > other.membershipIndex }
 
-    /// The incarnation of a data directory. It is derived from the random number in the log, so that older directories
-    /// have one too. That number protects the log and cannot be derived from the incarnation.
+    /// The incarnation of a data directory. It is derived from the random number in the log, so it is lost with the
+    /// log. That number protects the log and cannot be derived from the incarnation.
     static func incarnation(ofLog salt: UInt64) -> UInt64 {
         var mixed = salt &+ 0x9E37_79B9_7F4A_7C15
         mixed = (mixed ^ mixed >> 30) &* 0xBF58_476D_1CE4_E5B9

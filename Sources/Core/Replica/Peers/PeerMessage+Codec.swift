@@ -25,9 +25,9 @@
 //   10 timeout now
 //   11 read request       n id
 //   12 read response      n id, n index
-//   13 commit offer       n index; from feature level 0.7 on
-//   14 committed          n index; from feature level 0.7 on
-//   15 received           n index; from feature level 0.7 on
+//   13 commit offer       n index
+//   14 committed          n index
+//   15 received           n index
 //
 //   Requests begin with n term, n run, n number:
 //   16 propose            data*
@@ -44,8 +44,6 @@
 //   43 repair request     n index
 //   45 hash request       n round, n index, byte depth, n agreedRound
 //   46 hash report        n round, n hash, id origin
-//
-//   32, 40, 41 and 44 are the hashes of releases before 0.6. They are ignored.
 
 import MoonraftBase
 import MoonraftRaftCore
@@ -145,7 +143,6 @@ extension PeerMessage {
         case rejected = 24, leaseRenewed, leaseStatus
         case diverged = 42, repairRequest
         case hashRequest = 45, hashReport
-        case oldCompactionHash = 32, oldHashRequest = 40, oldHash = 41, oldHistoryHash = 44
 
         var family: Family {
             switch self {
@@ -155,9 +152,7 @@ extension PeerMessage {
                 .raft
             case .propose, .changeMembership, .renewLease, .leaseTimeToLive: .request
             case .rejected, .leaseRenewed, .leaseStatus: .response
-            case .hashRequest, .hashReport, .diverged, .repairRequest, .oldCompactionHash, .oldHashRequest, .oldHash,
-                .oldHistoryHash:
-                .integrity
+            case .hashRequest, .hashReport, .diverged, .repairRequest: .integrity
             }
         }
     }

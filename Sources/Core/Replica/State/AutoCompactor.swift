@@ -15,7 +15,7 @@ package enum AutoCompaction: Sendable, Equatable {
 /// Decides at which revision to compact. Pure: it takes the time and the current revision, and returns a revision.
 ///
 /// Periodic mode compacts every interval to the newest revision that is known to be one period old; the interval is the period,
-/// but at most an hour. The replicated table of times knows that across restarts. It has no ages below feature level 0.7 or after
+/// but at most an hour. The replicated table of times knows that across restarts. It has no ages from before
 /// an import, so each member also takes ten samples of the revision per interval. Neither depends on a wall clock.
 ///
 /// Revision mode keeps the last N revisions and compacts every five minutes.

@@ -36,7 +36,7 @@ struct LeaseSchedule {
     mutating func subscribe(to keys: [KeySubscription]) { keySubscriptions = keys }
 
     mutating func planExpiry(of leases: [Int64], areContested: Bool, in machine: StateMachine, now: Instant) -> Expiry {
-        if !areContested, keySubscriptions.isEmpty || machine.featureLevel < .version06 {
+        if !areContested, keySubscriptions.isEmpty {
             return Expiry(entries: leases.map { Command.leaseRevoke(id: $0, origin: .core) })
         }
         var expiry = Expiry()

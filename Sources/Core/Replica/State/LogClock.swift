@@ -38,8 +38,8 @@ package struct LogClock {
 
     /// Whether the clock has gone back since this leader's last entry. The log must learn that even if no client writes, because
     /// it puts the earlier times in doubt.
-    func hasSteppedBack(term: Term, level: FeatureLevel) -> Bool {
-        guard level >= .version07, let reading, let stamped, stamped.term == term else { return false }
+    func hasSteppedBack(term: Term) -> Bool {
+        guard let reading, let stamped, stamped.term == term else { return false }
         let time = EntryTime(second: reading.second, elapsed: Self.rounded(reading.instant - stamped.reading.instant))
         return time.step(after: stamped.reading.second) < 0
     }
@@ -49,7 +49,7 @@ package struct LogClock {
     mutating func propose(_ entries: consuming [[UInt8]], to raft: inout RaftCore, _ machine: StateMachine)
         throws(ProposalError) -> Range<LogIndex>
     {
-        guard let reading, needsStamp(at: reading, term: raft.term), machine.featureLevel >= .version06,
+        guard let reading, needsStamp(at: reading, term: raft.term),
             let first = entries.first, first.count + Command.timeSize <= raft.configuration.maxEntryBytes
         else { return try raft.propose(entries) }
         Command.stamp(&entries[0], second: reading.second, elapsed: elapsed(until: reading.instant, raft, machine))
@@ -65,8 +65,7 @@ package struct LogClock {
     }
 
     /// See ``EntryTime/elapsed``.
-    private func elapsed(until now: Instant, _ raft: borrowing RaftCore, _ machine: StateMachine) -> Int64? {
-        guard machine.featureLevel >= .version07 else { return nil }
+    private func elapsed(until now: Instant, _ raft: borrowing RaftCore, _ machine: StateMachine) -> Int64 {
         if let stamped, stamped.term == raft.term { return Self.rounded(now - stamped.reading.instant) }
         guard let observed, observed.row == machine.times.newestRow else { return 0 }
         for index in stride(from: machine.appliedIndex + 1, through: raft.log.lastIndex, by: 1) {

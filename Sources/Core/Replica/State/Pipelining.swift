@@ -1,6 +1,5 @@
 import MoonraftBase
 import MoonraftRaftCore
-import MoonraftStateMachine
 
 /// Decides how many messages a member spends to save round trips. Between close members, the CPU time of these messages
 /// costs more than they save. The measurements affect only speed, so they may be wrong.
@@ -28,10 +27,9 @@ struct Pipelining: Equatable {
         offersCommits = quorum >= Self.distance && commitTime < quorum * 3 / 2
     }
 
-    /// Sets what Raft sends. Members of 0.6 know neither offers nor notices.
-    func configure(_ policy: inout ReplicationPolicy, at level: FeatureLevel, allowsOffers: Bool) {
+    /// Sets what Raft sends.
+    func configure(_ policy: inout ReplicationPolicy, allowsOffers: Bool) {
         policy.overlapsReadRounds = readDepth > 1
-        policy.offersCommits = allowsOffers && offersCommits && level >= .version07
-        policy.sendsNotices = level >= .version07
+        policy.offersCommits = allowsOffers && offersCommits
     }
 }

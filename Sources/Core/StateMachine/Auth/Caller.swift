@@ -4,7 +4,7 @@
 //
 //   varint   the auth revision
 //   varint   the length of the rest
-//   bytes    only for an external user, from feature level 0.7: its `ExternalRoles`
+//   bytes    only for an external user: its `ExternalRoles`
 //   bytes    the name of the user
 
 import MoonraftKVCodec

@@ -15,7 +15,6 @@ extension StateMachine {
         summary.appliedIndex = appliedIndex
         summary.appliedTerm = appliedTerm
         summary.revision = store.currentRevision
-        summary.stateHash = runningHash
         summary.lastWrite = lastWrite
         return summary
     }
@@ -26,13 +25,7 @@ extension StateMachine {
         let checksum = data.withUnsafeBytes { moonraft_crc32c(0, $0.baseAddress, $0.count) }
         termStarts.append(
             TermStarts.Start(
-                index: index, term: term, previousTerm: appliedTerm, checksum: checksum, stateHash: runningHash))
-    }
-
-    /// The entry with which the first leader begins this lineage.
-    package func beginHistoryCommand(id: UInt64, time: UInt64, namesRevision: Bool) -> [UInt8] {
-        let revision = RestoredRevision.after(store.currentRevision, at: time)
-        return Command.beginHistory(id: id, time: time, revision: namesRevision ? revision : nil)
+                index: index, term: term, previousTerm: appliedTerm, checksum: checksum))
     }
 
     /// An entry that a forced member has taken over from its parent has no effect.
@@ -50,9 +43,7 @@ extension StateMachine {
         lineage.assign(id: request.id, time: request.time)
         guard lineage.needsRevisionBump else { return ApplyResult(revision: store.currentRevision) }
         lineage.needsRevisionBump = false
-        let isNamed = request.revision > store.currentRevision && request.revision < RestoredRevision.limit
-        let revision =
-            isNamed ? request.revision : RestoredRevision.inRelease06(after: store.currentRevision, at: request.time)
+        let revision = RestoredRevision.after(store.currentRevision, at: request.time)
         store.adoptRevision(revision)
         do throws(MVCCError) {
             try store.compact(to: revision)
@@ -67,12 +58,10 @@ extension Command {
     /// - Parameters:
     ///   - id: a random number.
     ///   - time: microseconds since 1970.
-    ///   - revision: where a restored lineage continues. It needs feature level 0.7.
-    package static func beginHistory(id: UInt64, time: UInt64, revision: Int64? = nil) -> [UInt8] {
+    package static func beginHistory(id: UInt64, time: UInt64) -> [UInt8] {
         let request = Format_BeginHistory.with {
             $0.id = id
             $0.time = time
-            $0.revision = revision ?? 0
         }
         return encode(kind: .beginHistory, origin: .core, body: request.encoded)
     }

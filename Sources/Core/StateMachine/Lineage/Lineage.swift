@@ -10,7 +10,7 @@ import MoonraftFormats
 package struct Lineage: Equatable, Sendable {
     /// What began a lineage. The numbers are stored.
     package enum Cause: UInt8, Sendable {
-        /// The data is from a release before 0.6, which did not record it.
+        /// There is no lineage: a member has no state yet, or a file is one of etcd.
         case unknown = 0
         case bootstrap, restore, etcdImport, force
     }
@@ -29,7 +29,7 @@ package struct Lineage: Equatable, Sendable {
     package private(set) var backupIndex: UInt64 = 0
     /// After a forced new cluster: the last log entry that it took over from its parent.
     package private(set) var forkIndex: UInt64 = 0
-    /// The store's revision when the first leader assigned the id, for peers of release 0.6.
+    /// The store's revision when the first leader assigned the id.
     package internal(set) var firstRevision: Int64 = 0
     /// Whether the first leader must raise the revision before any client is served (`RestoredRevision`).
     package var needsRevisionBump = false

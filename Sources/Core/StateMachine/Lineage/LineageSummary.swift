@@ -9,13 +9,11 @@ package struct LineageSummary: Equatable, Sendable {
     package var appliedTerm: UInt64 = 0
     /// The store's revision after that entry.
     package var revision: Int64 = 0
-    /// The running hash after that entry, for peers of release 0.6.
-    package var stateHash: UInt32 = 0
     /// The end of its log; 0 if that is not known.
     package var lastIndex: UInt64 = 0
     package var lastTerm: UInt64 = 0
-    /// Its last client write, which may be an entry that it has not applied. Nil for release 0.6.
-    package var lastWrite: ClientWrite?
+    /// Its last client write, which may be an entry that it has not applied.
+    package var lastWrite = ClientWrite()
 
     /// The summary of a copy without data.
     package init() {}
@@ -62,7 +60,7 @@ package struct LineageSummary: Equatable, Sendable {
 
     /// Whether clients have written something to this copy that a copy of another lineage lacks.
     package func hasWrites(missingFrom other: LineageSummary) -> Bool {
-        let write = lastWrite ?? ClientWrite(index: max(lastIndex, appliedIndex), term: max(lastTerm, appliedTerm))
+        let write = lastWrite
         // The first entry is the initial membership.
         if write.index <= 1 { return false }
         if other.identity.isChild(of: identity, by: .restore) { return write.index > other.identity.backupIndex }
@@ -92,10 +90,9 @@ extension LineageSummary: ProtobufRepresentable {
         appliedIndex = proto.appliedIndex
         appliedTerm = proto.appliedTerm
         revision = proto.revision
-        stateHash = proto.stateHash
         lastIndex = proto.lastIndex
         lastTerm = proto.lastTerm
-        lastWrite = proto.hasLastWrite ? ClientWrite(proto: proto.lastWrite) : nil
+        lastWrite = ClientWrite(proto: proto.lastWrite)
     }
 
     package var proto: Format_HistorySummary {
@@ -105,10 +102,9 @@ extension LineageSummary: ProtobufRepresentable {
             $0.appliedIndex = appliedIndex
             $0.appliedTerm = appliedTerm
             $0.revision = revision
-            $0.stateHash = stateHash
             $0.lastIndex = lastIndex
             $0.lastTerm = lastTerm
-            if let lastWrite { $0.lastWrite = lastWrite.proto }
+            $0.lastWrite = lastWrite.proto
         }
     }
 }

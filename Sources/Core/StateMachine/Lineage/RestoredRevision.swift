@@ -2,43 +2,25 @@
 ///
 /// A backup knows nothing about the restores that came after it, so only the clock can order them. The revision is
 /// 100,000 for each second since the start of 2025. On average a cluster writes less than that, so its revisions do not
-/// overtake the clock, and every later restore begins above them.
+/// overtake the clock, and every later restore begins above them. Until 2055 they have at most 14 digits, which is what
+/// clients in Lua, such as APISIX, write without rounding.
 package enum RestoredRevision {
-    /// LuaJIT and lua-cjson write numbers with 14 digits, so clients such as APISIX round revisions from here on.
-    package static let portableLimit: Int64 = 100_000_000_000_000
     /// JavaScript and other readers of JSON represent integers exactly up to here. No restore goes beyond it.
     package static let limit: Int64 = 1 << 53
     /// Added to the revision of the backup if the clock is wrong.
     static let fallbackIncrement: Int64 = 1_000_000_000
     private static let microsecondsPerRevision: Int64 = 10
-    /// The starts of three years, in microseconds since 1970.
+    /// The starts of two years, in microseconds since 1970.
     fileprivate static let year2025: Int64 = 1_735_689_600_000_000
     fileprivate static let year2055: Int64 = 2_682_374_400_000_000
-    private static let year2200: Int64 = 7_258_118_400_000_000
 
     /// - Parameters:
     ///   - revision: of the backup.
-    ///   - time: microseconds since 1970. From 2055 on it counts as wrong, because too few portable revisions would be left.
+    ///   - time: microseconds since 1970. From 2055 on it counts as wrong, because too few such revisions would be left.
     package static func after(_ revision: Int64, at time: UInt64) -> Int64 {
-        // Only the old rule keeps the later restores of such a cluster in order.
-        if revision >= year2025 { return inRelease06(after: revision, at: time) }
         let clock = Int64(clamping: time)
         let candidate = (clock - year2025) / microsecondsPerRevision
-        return clock < year2055 && candidate > revision ? candidate : revision + fallbackIncrement
-    }
-
-    /// The rule of release 0.6, whose entries name no revision: the time in microseconds.
-    static func inRelease06(after revision: Int64, at time: UInt64) -> Int64 {
-        let clock = Int64(clamping: time)
-        if (year2025..<year2200).contains(clock), clock > revision { return clock }
-        return min(revision, .max / 2) + fallbackIncrement
-    }
-
-    /// What the operator should know about a store with this revision; nil if all clients can use it.
-    package static func warning(for revision: Int64) -> String? {
-        guard revision >= portableLimit else { return nil }
-        return "revision \(revision) has more than 14 digits, which clients in Lua, such as APISIX, round; "
-            + "see \"Revisions with 16 digits\" in docs/operating/disaster-recovery.md"
+        return clock < year2055 && candidate > revision ? candidate : min(revision, .max / 2) + fallbackIncrement
     }
 }
 

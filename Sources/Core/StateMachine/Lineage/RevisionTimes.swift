@@ -45,23 +45,14 @@ package struct RevisionTimes: Equatable, Sendable {
     package func isMeasured(since second: Int64) -> Bool { measuredSince.map { $0 <= second } == true }
 
     /// The store had `revision` before the entry with this time.
-    package mutating func note(_ time: EntryTime, revision: Int64, level: FeatureLevel = .newest) {
+    package mutating func note(_ time: EntryTime, revision: Int64) {
         guard EntryTime.validSeconds.contains(time.second) else { return }
         var row = Row(first: time.second, last: time.second, revision: revision)
-        if level >= .version07 {
-            row.offset = offset(of: time)
-            measuredSince = time.elapsed == nil ? nil : measuredSince ?? row.steadyFirst
-            // A new leader may repeat a second.
-            if let last = rows.last, last.offset == row.offset, last.last >= row.first, last.revision <= revision {
-                return
-            }
-        }
+        row.offset = offset(of: time)
+        measuredSince = time.elapsed == nil ? nil : measuredSince ?? row.steadyFirst
+        // A new leader may repeat a second.
+        if let last = rows.last, last.offset == row.offset, last.last >= row.first, last.revision <= revision { return }
         while isNewestRowReplaced(by: row) { rows.removeLast() }
-        // Release 0.6 needs ascending times, so there a clock that is behind takes over the later rows.
-        while level < .version07, let last = rows.last, last.last >= row.last {
-            row = Row(first: min(last.first, row.last), last: row.last, revision: last.revision)
-            rows.removeLast()
-        }
         rows.append(row)
         if rows.count > Self.maxRows { thin(now: row.steadyLast) }
     }
@@ -119,6 +110,16 @@ package struct RevisionTimes: Equatable, Sendable {
     /// The seconds in one of which a revision was written; nil if it is older than the table.
     package func seconds(of revision: Int64) -> ClosedRange<Int64>? {
         rows.last { $0.revision < revision }.map { $0.first...$0.last }
+    }
+
+    /// When a revision was written: after the first time, which is unknown if it is older than the table, and not after the second.
+    ///
+    /// - Parameter covered: the store's revision when this copy of the table was made.
+    package func written(_ revision: Int64, covered: Int64, now: Double) -> (after: Double?, before: Double) {
+        let seconds = seconds(of: revision)
+        let last = revision > covered ? nil : seconds?.upperBound ?? rows.first?.first
+        let before = last.map { min(Double($0 + 1), now) } ?? now
+        return (seconds.map { min(Double($0.lowerBound), before) }, before)
     }
 }
 

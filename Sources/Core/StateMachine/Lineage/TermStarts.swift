@@ -16,8 +16,6 @@ package struct TermStarts: Equatable, Sendable {
         var previousTerm: UInt64
         /// CRC32C of its command.
         var checksum: UInt32
-        /// The running hash before it, for peers of release 0.6. It may differ between members.
-        var stateHash: UInt32 = 0
 
         func isSameEntry(as other: Start) -> Bool {
             (index, term, previousTerm, checksum) == (other.index, other.term, other.previousTerm, other.checksum)
@@ -42,9 +40,6 @@ package struct TermStarts: Equatable, Sendable {
         starts.contains { predicate(($0.index &- 1, $0.previousTerm)) || predicate(($0.index, $0.term)) }
     }
 
-    /// Whether all of them can be in a log that ends with this entry.
-    func precede(index: UInt64, term: UInt64) -> Bool { starts.allSatisfy { $0.index <= index && $0.term <= term } }
-
     /// Whether the two begin a term with different entries.
     func differs(from other: TermStarts, through term: UInt64 = .max) -> Bool {
         starts.contains { own in
@@ -57,8 +52,7 @@ extension TermStarts: ProtobufRepresentable {
     package init(proto: Format_TermStarts) {
         starts = proto.starts.suffix(Self.maxCount).map {
             Start(
-                index: $0.index, term: $0.term, previousTerm: $0.previousTerm, checksum: $0.checksum,
-                stateHash: $0.stateHash)
+                index: $0.index, term: $0.term, previousTerm: $0.previousTerm, checksum: $0.checksum)
         }
     }
 
@@ -71,7 +65,6 @@ extension TermStarts: ProtobufRepresentable {
                     $0.term = start.term
                     $0.previousTerm = start.previousTerm
                     $0.checksum = start.checksum
-                    $0.stateHash = start.stateHash
                 })
         }
         return message

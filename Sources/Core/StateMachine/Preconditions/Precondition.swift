@@ -18,8 +18,7 @@ package struct Precondition: Equatable, Sendable {
     package var alternatives: [Condition]
     /// Whether the command is applied in any case, and a failure only reported.
     package var isAdvisory: Bool
-    /// If set, the precondition counts only if this operation runs, and it sees the writes before that operation. Such a
-    /// command must have a ``PluginWriteSet``, because older releases ignore this field.
+    /// If set, the precondition counts only if this operation runs, and it sees the writes before that operation.
     package var operation: OperationPosition?
 
     package init(_ alternatives: [Condition], isAdvisory: Bool = false, operation: OperationPosition? = nil) {

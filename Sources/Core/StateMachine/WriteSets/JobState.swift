@@ -37,7 +37,7 @@ package struct JobState: Equatable, Sendable, ProtobufRepresentable {
     package var findingCount: UInt64 = 0
     /// A step carries only its own findings. The table adds them to those of the run.
     package var findings: [Finding] = []
-    /// What the run builds; nil once its prefixes have keys of others. Release 0.6 drops it, so it is nil below level 0.7.
+    /// What the run builds; nil once its prefixes have keys of others.
     package var derivation: Derivation?
 
     package init() {}

@@ -16,8 +16,6 @@ package struct TimerState: Equatable, Sendable {
     package var steps: UInt64 = 0
     /// Where that run continues; nil if it has ended.
     package var cursor: [UInt8]?
-
-    // Release 0.5 drops the other fields, so they stay empty below level 0.6.
     /// The version of the plugin that began that run.
     package var version = ""
     /// When a run last came to its end, like `startedAt`; 0 if none has.

@@ -11,7 +11,7 @@ package struct TrackedRead: Hashable, Sendable {
         case size(keys: Int, bytes: Int)
         /// The key has this value. The script has read it from a write that was not applied yet.
         case value([UInt8])
-        /// The lease has this many keys in the range, and none of them was written after the revision. Needs level 0.6.
+        /// The lease has this many keys in the range, and none of them was written after the revision.
         case leased(Int64, keys: Int, since: Int64)
     }
 

@@ -20,11 +20,8 @@ package struct BackendSizes: Equatable, Sendable {
 /// the last commit before its `renew`, and the pages of that state cannot be reused until `reset`. Callers must
 /// therefore limit the time between `renew` and `reset`, or use a ``LongRead``.
 package final class Backend: Sendable {
-    /// The newest format version of the buckets' contents, stored in `meta` under `formatKey`. Its records have
-    /// checksums and may be compressed.
-    package static let formatVersion = BackendFormat.newestVersion
-    /// The format without checksums.
-    package static let plainFormatVersion = BackendFormat.plainVersion
+    /// The format version of the buckets' contents, stored in `meta` under `formatKey`.
+    package static let formatVersion = BackendFormat.version
     /// The value is the version as a big-endian u32.
     package static let formatKey = BackendFormat.key
 
@@ -36,9 +33,6 @@ package final class Backend: Sendable {
 
     var environment: BackendEnvironment { environments.current }
 
-    /// Whether the records of the current file have checksums.
-    package var hasChecksums: Bool { environment.hasChecksums }
-
     /// Differs for each file that this process has opened.
     package var fileNumber: UInt64 { environment.number }
 
@@ -49,7 +43,7 @@ package final class Backend: Sendable {
     /// directory that any user can write to.
     ///
     /// - Parameter checksRecords: false leaves the pages of the records to a ``BackendCheck``.
-    /// - Throws: `.unsupportedFormat` for a newer format or for a file with content but no version; `.corrupt` for
+    /// - Throws: `.unsupportedFormat` for another format or for a file with content but no version; `.corrupt` for
     ///   a file with a damaged structure.
     package init(
         path: String, configuration: BackendConfiguration = BackendConfiguration(), checksRecords: Bool = true
@@ -94,13 +88,10 @@ package final class Backend: Sendable {
     ///
     /// One caller at a time; a second one waits. After a failed commit the backend is unusable, and the caller must
     /// stop the process, unless the error `isDiskFull`.
-    ///
-    /// - Parameter allowed: the newest form of records that all members can read. A file that has a newer one keeps using it.
     package func update<Result>(
-        allowing allowed: Compression = .plain,
         _ body: (BackendTransaction) throws(BackendError) -> Result
     ) throws(BackendError) -> Result {
-        try BackendTransaction.run(on: environment, allowing: allowed, body)
+        try BackendTransaction.run(on: environment, body)
     }
 
     // MARK: - Reading

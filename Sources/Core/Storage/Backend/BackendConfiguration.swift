@@ -9,9 +9,7 @@ package struct BackendConfiguration: Sendable {
     /// How much the file may grow during a ``LongRead``, in bytes. Nil: to twice its content or by 64 MiB, whichever is more,
     /// but at most by a quarter of the map. In any case the read ends before the map or the disk is full.
     package var maxGrowthUnderSnapshot: UInt64?
-    /// Whether a new file has checksums. An existing file keeps its format until it is rebuilt.
-    package var checksums = true
-    /// Whether new records are compressed where that saves space. It needs checksums.
+    /// Whether new records are compressed where that saves space.
     package var compression = true
     /// The memory of the process, in which the system also caches the file (``PageCache``).
     package var memoryBytes = Int.max

@@ -23,17 +23,15 @@ final class BackendEnvironment: @unchecked Sendable {
     let pointer: OpaquePointer
     /// Database handles by bucket. Written once, before the environment is shared.
     private(set) var handles: [MDB_dbi] = []
-    /// Whether the file has format 2 or later. Written once, like `handles`.
-    private(set) var hasChecksums = false
-    /// Whether the file has format 3 or later. It is set before the commit of the first compressed record.
+    /// `BackendSummary.hasCompressedRecords`. It is set before the commit of the first such record.
     let hasCompressedRecords = Atomic(false)
     /// `storage.compression`
     let wantsCompression: Bool
     /// For the write transaction, of which there is one at a time.
     let writersCodec = RecordCodec()
     let cache: PageCache
-    /// The summary of the last commit; nil without checksums. The writer trusts this copy, not the one in the file.
-    let summary = Mutex<BackendSummary?>(nil)
+    /// The summary of the last commit. The writer trusts this copy, not the one in the file.
+    let summary = Mutex(BackendSummary())
     /// The error of a failed commit; nil while all commits have succeeded.
     let poison = Mutex<String?>(nil)
     /// The size of a page if pages are aligned to it in memory, otherwise 0.
@@ -69,7 +67,7 @@ final class BackendEnvironment: @unchecked Sendable {
         var statistics = MDB_stat()
         try check(mdb_env_stat(pointer, &statistics), "inspect")
         if statistics.ms_psize <= getpagesize() { alignedPageBytes = Int(statistics.ms_psize) }
-        try openBuckets(checksums: configuration.checksums)
+        try openBuckets()
         cache.opened(fileBytes: try usedBytes())
     }
 
@@ -111,9 +109,7 @@ final class BackendEnvironment: @unchecked Sendable {
     }
 
     /// Opens or creates all buckets, and reads the format.
-    ///
-    /// - Parameter checksums: the format of a new file.
-    private func openBuckets(checksums: Bool) throws(BackendError) {
+    private func openBuckets() throws(BackendError) {
         let transaction = try begin(writing: true)
         do throws(BackendError) {
             for bucket in BackendBucket.allCases {
@@ -123,16 +119,14 @@ final class BackendEnvironment: @unchecked Sendable {
                     "open bucket \(bucket.name) of")
                 handles.append(handle)
             }
-            if try isEmpty(transaction) { try writeFormat(transaction, checksums: checksums) }
+            if try isEmpty(transaction) { try writeFormat(transaction) }
             switch try format(transaction) {
-            case .plain: break
-            case .checksummed(let found):
-                hasChecksums = true
-                hasCompressedRecords.store(found.compression != .plain, ordering: .releasing)
+            case .current(let found):
+                hasCompressedRecords.store(found.hasCompressedRecords, ordering: .releasing)
                 summary.withLock { $0 = found }
             case .damaged: throw .corrupt(path: path, detail: BackendFormat.damage)
             case .unsupported(let found):
-                throw .unsupportedFormat(path: path, found: found, supported: BackendFormat.newestVersion)
+                throw .unsupportedFormat(path: path, found: found)
             }
         } catch {
             mdb_txn_abort(transaction)
@@ -156,15 +150,11 @@ final class BackendEnvironment: @unchecked Sendable {
             summary: try storedMeta(transaction, BackendSummary.key))
     }
 
-    private func writeFormat(_ transaction: OpaquePointer, checksums: Bool) throws(BackendError) {
-        try write(version: checksums ? BackendFormat.checksummedVersion : BackendFormat.plainVersion, transaction)
-        if checksums { try write(BackendSummary(), transaction) }
-    }
-
-    func write(version: UInt32, _ transaction: OpaquePointer) throws(BackendError) {
+    private func writeFormat(_ transaction: OpaquePointer) throws(BackendError) {
+        try write(BackendSummary(), transaction)
         try Array(BackendFormat.key.utf8).withUnsafeBufferPointer { key throws(BackendError) in
             try reserve(transaction, .meta, UnsafeRawBufferPointer(key), byteCount: 4)
-                .storeBytes(of: version.bigEndian, as: UInt32.self)
+                .storeBytes(of: BackendFormat.version.bigEndian, as: UInt32.self)
         }
     }
 }
@@ -280,7 +270,7 @@ extension BackendEnvironment {
     @inline(__always) func verified(
         _ stored: UnsafeRawBufferPointer, _ bucket: BackendBucket, _ key: UnsafeRawBufferPointer
     ) throws(BackendError) -> UnsafeRawBufferPointer {
-        if !hasChecksums || BackendSummary.describesFile(bucket, key) { return stored }
+        if BackendSummary.describesFile(bucket, key) { return stored }
         guard let value = RecordChecksum.verified(stored, bucket, seed: RecordChecksum.seed(bucket, key)) else {
             throw damage(bucket, key)
         }

@@ -43,7 +43,7 @@ final class BackendEnvironments: Sendable {
         let environment = current
         environment.cache.update(now: now, fileBytes: (try? environment.usedBytes()) ?? 0)
         wasCold.store(environment.cache.isCold, ordering: .relaxed)
-        let newest = environment.summary.withLock { $0?.newest.main } ?? .max
+        let newest = environment.summary.withLock { $0.newest.main }
         lastOldRevision.store(environment.cache.lastOldRevision(newest: newest, now: now), ordering: .relaxed)
     }
 

@@ -19,8 +19,8 @@ package enum BackendError: Error, Equatable, Sendable {
     case corrupt(path: String, detail: String)
     /// A record of bucket `key` fails its checksum, or is missing.
     case damagedRecord(path: String, RevisionKey)
-    /// The file was written by a newer release, or not by this program (`found` is nil).
-    case unsupportedFormat(path: String, found: UInt32?, supported: UInt32)
+    /// The file was written by another release, or not by this program (`found` is nil).
+    case unsupportedFormat(path: String, found: UInt32?)
     /// A file operation outside of LMDB failed.
     case disk(DiskError)
     /// LMDB or the system reported an error. After a failed commit the process must stop, because the contents of
@@ -61,9 +61,8 @@ extension BackendError: CustomStringConvertible {
             return "backend: \"\(path)\" is damaged: \(detail)"
         case .damagedRecord(let path, let revision):
             return "backend: the record of revision \(revision.main) in \"\(BackendFiles.data(path))\" is damaged"
-        case .unsupportedFormat(let path, let found, let supported):
-            let what = found.map { "has format version \($0)" } ?? "has no format version"
-            return "backend: \"\(path)\" \(what); this release reads up to \(supported)"
+        case .unsupportedFormat(let path, let found):
+            return "backend: \"\(path)\" \(StoredFormats.problem(ofDatabase: found))"
         case .disk(let error):
             return "backend: \(error)"
         case .failed(let operation, let path, let code, let text):

@@ -115,7 +115,7 @@ package struct BackendFile {
     }
 
     /// Visits every page that is in use or on the free list. Yields the key-value pairs of all buckets: buckets in the
-    /// order of their names, pairs in key order, records decompressed. Verifies their checksums and the summary, if the file has these.
+    /// order of their names, pairs in key order, records decompressed. Verifies their checksums and the summary.
     ///
     /// - Throws: the first error. Do not use the pairs that were yielded before it.
     package func walk(
@@ -126,24 +126,30 @@ package struct BackendFile {
         let summary = try summary()
         let names = BackendBucket.allCases.map { Array($0.name.utf8) }
         var found = BackendSummary()
-        let codec = (summary?.compression ?? .plain) == .plain ? nil : RecordCodec()
+        let codec = summary.hasCompressedRecords ? RecordCodec() : nil
         let walker = BackendFileWalker(self)
         try walker.walkFree()
         try walker.checkEnd()
         try walker.walkMain { bucket, key, stored throws(BackendFileError) in
-            if summary == nil { return try body(names[bucket.rawValue], key, stored) }
             if bucket == .meta, key.elementsEqual(BackendSummary.key) { return }
             var value = found.count(bucket, key, stored)
             if bucket == .key, let codec { value = value.flatMap(codec.plain) }
-            if BackendSummary.describesFile(bucket, key) { value = BackendFormat.shownVersion }
             guard let value else { throw BackendFileError(damaged: bucket, key) }
             try body(names[bucket.rawValue], key, value)
         }
-        try summary?.check(BackendBucket.allCases, against: found)
+        try summary.check(BackendBucket.allCases, against: found)
     }
 
-    /// The summary of the file; nil when it has no checksums, or a format that this version does not know.
-    func summary() throws(BackendFileError) -> BackendSummary? {
+    /// - Throws: also for the format of another release.
+    func summary() throws(BackendFileError) -> BackendSummary {
+        switch try format() {
+        case .current(let summary): return summary
+        case .damaged: throw BackendFileError("bucket meta", BackendFormat.damage)
+        case .unsupported(let found): throw BackendFileError("file", StoredFormats.problem(ofDatabase: found))
+        }
+    }
+
+    func format() throws(BackendFileError) -> BackendFormat {
         // The walk keeps one bit per page in memory, so limit the claimed number of pages first.
         try checkLength()
         var (version, summary): ([UInt8]?, [UInt8]?)
@@ -153,14 +159,9 @@ package struct BackendFile {
             if key.elementsEqual(BackendFormat.key.utf8) { version = [UInt8](stored) }
             if key.elementsEqual(BackendSummary.key) { summary = [UInt8](stored) }
         }
-        let format = (version ?? []).withUnsafeBytes { version in
+        return (version ?? []).withUnsafeBytes { version in
             summary?.withUnsafeBytes { BackendFormat(version: version, summary: $0) }
                 ?? BackendFormat(version: version, summary: nil)
-        }
-        switch format {
-        case .checksummed(let summary): return summary
-        case .damaged: throw BackendFileError("bucket meta", BackendFormat.damage)
-        case .plain, .unsupported: return nil
         }
     }
 

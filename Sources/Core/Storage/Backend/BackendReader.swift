@@ -176,13 +176,6 @@ package final class BackendReader: @unchecked Sendable {
             else { return }
             readahead.end = prefetch(from: revision, .waiting).end
         }
-        guard environment.hasChecksums else {
-            _ = try environment.scanStored(transaction, bucket, from: start) {
-                readAhead(from: $0)
-                return body($0, $1)
-            }
-            return
-        }
         let stored = try environment.storedMeta(transaction, BackendSummary.key)
         guard let stored, environment.isInsideItsPages(stored), let summary = BackendSummary(stored: stored) else {
             throw .corrupt(path: environment.path, detail: BackendFormat.damage)
@@ -192,7 +185,7 @@ package final class BackendReader: @unchecked Sendable {
         let hasEnded = try environment.scanStored(transaction, bucket, from: start) {
             key, stored throws(BackendError) in
             if BackendSummary.describesFile(bucket, key) {
-                return key.elementsEqual(BackendSummary.key) || body(key, BackendFormat.shownVersion)
+                return key.elementsEqual(BackendSummary.key) || body(key, stored)
             }
             readAhead(from: key)
             let seed = RecordChecksum.seed(bucket, key)
@@ -225,10 +218,10 @@ package final class BackendReader: @unchecked Sendable {
 
     /// Continues a CRC32C with the plain form of the record that a scan is visiting, even if its value was not wanted.
     ///
-    /// - Returns: also the length of that form; nil if the record is malformed.
-    package func extend(_ checksum: UInt32, with record: UnsafeRawBufferPointer) -> (checksum: UInt32, bytes: Int)? {
+    /// - Returns: also the length of that form.
+    package func extend(_ checksum: UInt32, with record: UnsafeRawBufferPointer) -> (checksum: UInt32, bytes: Int) {
         guard let withheld else { return (moonraft_crc32c(checksum, record.baseAddress, record.count), record.count) }
-        return codec.extend(checksum, with: withheld).map { ($0, withheld.plainBytes) }
+        return (codec.extend(checksum, with: withheld), withheld.plainBytes)
     }
 
     /// The length that a record of a scan without decompression has as a plain one.

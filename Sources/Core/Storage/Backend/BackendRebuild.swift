@@ -22,28 +22,18 @@ package final class BackendRebuild: @unchecked Sendable {
     private let reader: BackendReader
     /// Nil once the new file is closed.
     private var environment: BackendEnvironment?
-    private let allowed: Compression
     /// The key at which the next copy starts; empty at first.
     private var next: [UInt8] = []
 
     /// Creates an empty file. A backend can only have one rebuild at a time.
-    ///
-    /// - Parameters:
-    ///   - checksums: the format of the new file; nil for that of the old one.
-    ///   - allowed: as in ``Backend/update(allowing:_:)``.
-    package init(of backend: Backend, checksums: Bool? = nil, allowing allowed: Compression = .plain)
-        throws(BackendError)
-    {
-        self.allowed = max(allowed, backend.environment.summary.withLock { $0?.compression } ?? .plain)
+    package init(of backend: Backend) throws(BackendError) {
         self.backend = backend
         directory = BackendFiles.rebuild(backend.path)
         reader = try backend.makeReader()
         BackendFiles.removeRebuild(backend.path)
         let directory = directory
         try onBackendDisk { () throws(DiskError) in try PosixDisk().createDirectory(directory) }
-        var configuration = backend.configuration
-        configuration.checksums = checksums ?? backend.hasChecksums
-        environment = try BackendEnvironment(path: directory, configuration: configuration)
+        environment = try BackendEnvironment(path: directory, configuration: backend.configuration)
     }
 
     /// Copies up to about `maxBytes` of records.
@@ -80,8 +70,8 @@ package final class BackendRebuild: @unchecked Sendable {
         defer { owner.release() }
         try reader.renew()
         defer { reader.reset() }
-        if let expected = backend.environment.summary.withLock({ $0 }),
-            let found = environment?.summary.withLock({ $0 }),
+        let expected = backend.environment.summary.withLock { $0 }
+        if let found = environment?.summary.withLock({ $0 }),
             let difference = expected[.key].difference(from: found[.key])
         {
             throw .corrupt(path: backend.path, detail: "bucket key \(difference)")
@@ -100,7 +90,7 @@ package final class BackendRebuild: @unchecked Sendable {
         var failure: BackendError?
         try start.withUnsafeBufferPointer { start throws(BackendError) in
             try reader.scan(
-                bucket, from: UnsafeRawBufferPointer(start), decompresses: transaction.compression == .plain
+                bucket, from: UnsafeRawBufferPointer(start), decompresses: !transaction.compresses
             ) {
                 key, value in
                 do throws(BackendError) {
@@ -120,7 +110,7 @@ package final class BackendRebuild: @unchecked Sendable {
         owner.assertCurrent()
         defer { owner.release() }
         guard let environment else { preconditionFailure("a rebuild was changed after its end") }
-        try BackendTransaction.run(on: environment, allowing: allowed, body)
+        try BackendTransaction.run(on: environment, body)
     }
 
     /// Cancels the rebuild and removes the new file.

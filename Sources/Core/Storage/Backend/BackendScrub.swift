@@ -11,7 +11,7 @@ import MoonraftKVCodec
 /// One pass over a file. Used by one thread.
 package struct BackendScrub {
     /// The file that the pass began with, and its summary at that time.
-    private var origin: (file: UInt64, summary: BackendSummary?)?
+    private var origin: (file: UInt64, summary: BackendSummary)?
     private var lastKey: [UInt8] = []
     private var found = BackendSummary()
     package private(set) var isFinished = false
@@ -36,7 +36,7 @@ package struct BackendScrub {
             let damaged = try verifyRecords(check.file, maxBytes: maxBytes)
             if check.isTooOld { return restart() }
             // After a compaction, the pass has seen a mixture of two sets of records.
-            if isFinished, let first = origin?.summary, first.deletedRecords == summary?.deletedRecords {
+            if isFinished, let first = origin?.summary, first.deletedRecords == summary.deletedRecords {
                 try first.check([.key], against: found)
             }
             return damaged
@@ -51,20 +51,20 @@ package struct BackendScrub {
         return []
     }
 
-    private mutating func verifyState(_ file: BackendFile, _ summary: BackendSummary?) throws(BackendFileError) {
+    private mutating func verifyState(_ file: BackendFile, _ summary: BackendSummary) throws(BackendFileError) {
         let walker = BackendFileWalker(file)
         walker.buckets.removeAll { $0 == .key }
         try walker.walkFree()
         try walker.checkEnd()
         try walker.walkMain { bucket, key, stored throws(BackendFileError) in
-            if summary != nil, found.count(bucket, key, stored) == nil { throw BackendFileError(damaged: bucket, key) }
+            if found.count(bucket, key, stored) == nil { throw BackendFileError(damaged: bucket, key) }
         }
-        try summary?.check(walker.buckets, against: found)
+        try summary.check(walker.buckets, against: found)
     }
 
     private mutating func verifyRecords(_ file: BackendFile, maxBytes: Int) throws(BackendFileError) -> [RevisionKey] {
         let first = lastKey
-        let newest = origin?.summary?.newest
+        let newest = origin?.summary.newest
         var damaged: [RevisionKey] = []
         var last: RevisionKey?
         var bytes = 0
@@ -85,12 +85,7 @@ package struct BackendScrub {
             // Later records were written during the pass, and the first summary does not count them.
             isBeyondNewest = newest?.precedes(revision) == true
             if isBeyondNewest { return }
-            let isSound =
-                if newest == nil {
-                    Self.decodes(stored, at: revision)
-                } else {
-                    found.count(.key, key, stored).map(codec.matchesPlainChecksum) == true
-                }
+            let isSound = found.count(.key, key, stored).map(codec.matchesPlainChecksum) == true
             if !isSound { damaged.append(revision) }
             bytes += key.count + stored.count
             last = revision
@@ -99,11 +94,5 @@ package struct BackendScrub {
         byteCount += UInt64(bytes)
         isFinished = isBeyondNewest || !isPaused
         return damaged
-    }
-
-    /// All that can be checked in a file without checksums.
-    private static func decodes(_ record: UnsafeRawBufferPointer, at revision: RevisionKey) -> Bool {
-        guard let view = try? KeyValueView(record) else { return false }
-        return revision.isTombstone || (view.version > 0 && view.modRevision == revision.main)
     }
 }

@@ -1,7 +1,8 @@
-// What a file of format 2 or later must contain. A checksum cannot show that its record is missing, or that a lost write has left
+// What a file must contain. A checksum cannot show that its record is missing, or that a lost write has left
 // an older version of it. Each transaction therefore updates this summary, which is a record of bucket `meta`:
 //
-//   format · deleted records · complete after · newest main · newest sub · for each bucket: count, sum
+//   format · deleted records · complete after · newest main · newest sub · has compressed records ·
+//   for each bucket: count, sum
 //
 // All numbers have 8 bytes, little-endian. The buckets are in the order of their names.
 
@@ -43,10 +44,10 @@ struct BackendSummary: Equatable, Sendable {
     /// Its key in bucket `meta`. Readers of that bucket do not see it.
     static let key = Array("moonraftSummary".utf8)
     private static let formatKey = Array(BackendFormat.key.utf8)
-    private static let headWords = 5
+    private static let headWords = 6
 
-    /// The newest form of all records that were ever written to the file. It decides the format version.
-    var compression = Compression.plain
+    /// Whether a compressed record was ever written to the file.
+    var hasCompressedRecords = false
     /// Records that were deleted from bucket `key` since the file was created.
     private(set) var deletedRecords: UInt64 = 0
     /// Each main revision above this one, up to `newest`, has all of its records in the file.
@@ -99,12 +100,10 @@ struct BackendSummary: Equatable, Sendable {
 
     // MARK: Bytes
 
-    var version: UInt32 { compression.rawValue }
-
     var encoded: [UInt8] {
-        let head = [completeAfter, newest.main, newest.sub].map(UInt64.init(bitPattern:))
+        let head = [completeAfter, newest.main, newest.sub, hasCompressedRecords ? 1 : 0].map(UInt64.init(bitPattern:))
         let words =
-            [UInt64(version), deletedRecords] + head + tallies.flatMap { [$0.count, $0.sum] }
+            [UInt64(BackendFormat.version), deletedRecords] + head + tallies.flatMap { [$0.count, $0.sum] }
         return words.map(\.littleEndian).withUnsafeBytes { [UInt8]($0) }
     }
 
@@ -117,11 +116,11 @@ struct BackendSummary: Equatable, Sendable {
         func word(_ position: Int) -> UInt64 {
             value.loadUnaligned(fromByteOffset: 8 * position, as: UInt64.self).littleEndian
         }
-        guard let compression = UInt32(exactly: word(0)).flatMap(Compression.init) else { return nil }
-        self.compression = compression
+        guard word(0) == BackendFormat.version else { return nil }
         deletedRecords = word(1)
         completeAfter = Int64(bitPattern: word(2))
         newest = RevisionKey(main: Int64(bitPattern: word(3)), sub: Int64(bitPattern: word(4)))
+        hasCompressedRecords = word(5) != 0
         for position in tallies.indices {
             let first = Self.headWords + 2 * position
             tallies[position] = BucketTally(count: word(first), sum: word(first + 1))
@@ -132,34 +131,22 @@ struct BackendSummary: Equatable, Sendable {
 /// The format of a file, according to the two records that describe it.
 enum BackendFormat {
     static let key = "moonraftFormat"
-    static let plainVersion: UInt32 = 1
-    static let checksummedVersion = Compression.plain.rawValue
-    static let newestVersion = Compression.lz4.rawValue
+    static let version: UInt32 = 5
 
-    case plain
-    case checksummed(BackendSummary)
+    case current(BackendSummary)
     /// The two records contradict each other.
     case damaged
-    /// A newer format, or none.
+    /// The format of another release, or none.
     case unsupported(UInt32?)
 
     init(version: UnsafeRawBufferPointer?, summary stored: UnsafeRawBufferPointer?) {
         let version = version.flatMap { $0.count == 4 ? $0.loadUnaligned(as: UInt32.self).bigEndian : nil }
         switch (version, stored.flatMap(BackendSummary.init)) {
-        case (_, let summary?) where version == summary.version: self = .checksummed(summary)
-        case (.some(Self.checksummedVersion...Self.newestVersion), nil), (_, .some): self = .damaged
-        case (Self.plainVersion, nil): self = stored == nil ? .plain : .damaged
+        case (Self.version, let summary?): self = .current(summary)
+        case (Self.version, nil), (_, .some): self = .damaged
         default: self = .unsupported(version)
         }
     }
-
-    /// The version that readers see in a file with checksums. They get plain records, and hashes must not depend on compression.
-    /// It is never freed.
-    nonisolated(unsafe) static let shownVersion: UnsafeRawBufferPointer = {
-        let bytes = UnsafeMutableRawBufferPointer.allocate(byteCount: 4, alignment: 4)
-        bytes.storeBytes(of: checksummedVersion.bigEndian, as: UInt32.self)
-        return UnsafeRawBufferPointer(bytes)
-    }()
 
     static let damage = "the format version and the summary of the records do not match"
 }

@@ -7,18 +7,17 @@ package final class BackendTransaction {
     private let environment: BackendEnvironment
     private var transaction: OpaquePointer?
 
-    /// Nil for a file without checksums.
-    private var summary: BackendSummary?
-    /// How records are compressed where that saves space.
-    private(set) var compression: Compression
+    private var summary: BackendSummary
+    /// Whether records are compressed where that saves space.
+    private(set) var compresses: Bool
 
     /// Begins a transaction, runs `body` and commits. If `body` throws, nothing changes.
     static func run<Result>(
-        on environment: BackendEnvironment, allowing allowed: Compression,
+        on environment: BackendEnvironment,
         _ body: (BackendTransaction) throws(BackendError) -> Result
     ) throws(BackendError) -> Result {
         if let text = environment.poison.withLock({ $0 }) { throw .poisoned(text) }
-        let transaction = try BackendTransaction(environment, allowed)
+        let transaction = try BackendTransaction(environment)
         let result: Result
         do throws(BackendError) {
             result = try body(transaction)
@@ -43,16 +42,15 @@ package final class BackendTransaction {
         return result
     }
 
-    private init(_ environment: BackendEnvironment, _ allowed: Compression) throws(BackendError) {
+    private init(_ environment: BackendEnvironment) throws(BackendError) {
         self.environment = environment
         transaction = try environment.begin(writing: true)
-        let summary = environment.summary.withLock { $0 }
-        self.summary = summary
-        compression = if let summary, environment.wantsCompression { max(allowed, summary.compression) } else { .plain }
+        summary = environment.summary.withLock { $0 }
+        compresses = environment.wantsCompression
     }
 
     /// Leaves the further records of this transaction plain.
-    package func endCompression() { compression = .plain }
+    package func endCompression() { compresses = false }
 
     /// Stores a value. With `append` the key must be greater than all keys of the bucket; this is cheaper and fills
     /// pages completely. Without it an existing value is replaced. The records that describe the file itself, such as
@@ -64,14 +62,12 @@ package final class BackendTransaction {
         _ bucket: BackendBucket, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer,
         append: Bool = false
     ) throws(BackendError) {
-        guard bucket == .key, compression != .plain else { return try store(bucket, key, value, append: append) }
+        guard bucket == .key, compresses else { return try store(bucket, key, value, append: append) }
         // A rebuild passes on records that are compressed already.
-        let stored = environment.writersCodec.compress(value, with: compression) ?? value
-        let form = CompressedRecord.compression(of: stored)
-        if let newest = summary?.compression, form > newest {
-            summary?.compression = form
+        let stored = environment.writersCodec.compress(value) ?? value
+        if !summary.hasCompressedRecords, CompressedRecord(stored) != nil {
+            summary.hasCompressedRecords = true
             environment.hasCompressedRecords.store(true, ordering: .releasing)
-            try environment.write(version: form.rawValue, pointer)
         }
         try store(bucket, key, stored, append: append)
     }
@@ -81,18 +77,14 @@ package final class BackendTransaction {
     ) throws(BackendError) {
         try check(key)
         if BackendSummary.describesFile(bucket, key) { return }
-        guard summary != nil else {
-            return try environment.reserve(pointer, bucket, key, byteCount: value.count, append: append)
-                .copyMemory(from: value)
-        }
         let seed = RecordChecksum.seed(bucket, key)
         if !append { try uncount(bucket, key, seed) }
         let stored = try environment.reserve(
             pointer, bucket, key, byteCount: value.count + RecordChecksum.trailerBytes(bucket), append: append)
         RecordChecksum.write(value, bucket, seed: seed, to: stored)
         environment.cache.noteWritten(bytes: stored.count)
-        summary?[bucket].add(BucketTally.weight(bucket, seed: seed, stored: UnsafeRawBufferPointer(stored)))
-        if bucket == .key, let revision = RevisionKey(key) { summary?.wrote(revision) }
+        summary[bucket].add(BucketTally.weight(bucket, seed: seed, stored: UnsafeRawBufferPointer(stored)))
+        if bucket == .key, let revision = RevisionKey(key) { summary.wrote(revision) }
     }
 
     /// Removes a key. Returns false when the key did not exist.
@@ -103,7 +95,7 @@ package final class BackendTransaction {
         try check(key)
         if BackendSummary.describesFile(bucket, key) { return false }
         let seed = RecordChecksum.seed(bucket, key)
-        if summary != nil, bucket != .key { try uncount(bucket, key, seed) }
+        if bucket != .key { try uncount(bucket, key, seed) }
         var removed = MDB_val(key)
         let code = mdb_del(pointer, handle(bucket), &removed, nil)
         if code == MDB_NOTFOUND {
@@ -111,8 +103,8 @@ package final class BackendTransaction {
         }
         try environment.check(code, "write bucket \(bucket.name) of")
         if bucket == .key {
-            summary?[.key].remove(seed)
-            summary?.deleted(RevisionKey(key))
+            summary[.key].remove(seed)
+            summary.deleted(RevisionKey(key))
         }
         return true
     }
@@ -122,8 +114,8 @@ package final class BackendTransaction {
         precondition(bucket != .meta, "bucket meta describes the file")
         try environment.check(
             mdb_drop(pointer, handle(bucket), 0), "clear bucket \(bucket.name) of")
-        summary?[bucket] = BucketTally()
-        if bucket == .key { summary?.deleted(nil) }
+        summary[bucket] = BucketTally()
+        if bucket == .key { summary.deleted(nil) }
     }
 
     /// The value as this transaction sees it, valid until its next use.
@@ -140,11 +132,11 @@ package final class BackendTransaction {
     /// Takes the record that is about to be replaced or deleted out of the summary, if there is one.
     private func uncount(_ bucket: BackendBucket, _ key: UnsafeRawBufferPointer, _ seed: UInt32) throws(BackendError) {
         guard let old = try environment.stored(pointer, bucket, key) else { return }
-        summary?[bucket].remove(BucketTally.weight(bucket, seed: seed, stored: old))
+        summary[bucket].remove(BucketTally.weight(bucket, seed: seed, stored: old))
     }
 
     private func writeSummary() throws(BackendError) {
-        guard let summary, summary != environment.summary.withLock({ $0 }) else { return }
+        guard summary != environment.summary.withLock({ $0 }) else { return }
         try environment.write(summary, pointer)
     }
 

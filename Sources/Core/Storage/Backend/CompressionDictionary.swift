@@ -1,7 +1,7 @@
-/// Text that most objects of Kubernetes contain, above all in their `managedFields`. LZ4 and zstd refer to it as if it preceded each value.
+/// Text that most objects of Kubernetes contain, above all in their `managedFields`. LZ4 refers to it as if it preceded each value.
 /// It is not learned from a member's data, because it would then keep parts of deleted secrets.
 ///
-/// It is a part of formats 3 and 4. Any change makes stored records unreadable.
+/// It is a part of the format. Any change makes stored records unreadable.
 enum CompressionDictionary {
     static let bytes = Array(text.utf8.filter { $0 != UInt8(ascii: "\n") })
 

@@ -1,6 +1,6 @@
 // The checksums of stored records (docs/internals/storage-format.md, section 2.4).
 //
-// LMDB has no checksums, so each value in a file of format 2 or later has a trailer. Numbers are little-endian CRC32C:
+// LMDB has no checksums, so each value has a trailer. Numbers are little-endian CRC32C:
 //
 //   bucket key      value · identity u32 · checksum u32
 //   other buckets   value · checksum u32

@@ -1,9 +1,8 @@
 // Compressed records of bucket `key` (docs/internals/storage-format.md, section 2.5):
 //
-//   0 · length of the plain value u32 · the KeyValue, whose value is a zstd frame
 //   1 · length of the plain value u32 · CRC32C of the plain record u32 · the KeyValue, whose value is an LZ4 block
 //
-// Numbers are little-endian. No protobuf message begins with 0 or 1. The key and the revisions stay readable, so a damaged
+// Numbers are little-endian. No protobuf message begins with 1. The key and the revisions stay readable, so a damaged
 // value does not hide its key.
 
 import CMoonraftSupport
@@ -13,43 +12,30 @@ import MoonraftKVCodec
 struct CompressedRecord {
     /// Longer values stay plain. This limits the memory that a record of an untrusted file can demand.
     static let maxValueBytes = 64 << 20
-    private static let zstdTag: UInt8 = 0
-    private static let lz4Tag: UInt8 = 1
+    static let prefixBytes = 9
+    private static let tag: UInt8 = 1
     private static let lengthOffset = 1
     private static let checksumOffset = 5
 
-    let compression: Compression
     /// Its value is compressed.
     let fields: KeyValueView
     let valueBytes: Int
-    /// The CRC32C of the plain record, if it is stored.
-    let plainChecksum: UInt32?
+    /// The CRC32C of the plain record.
+    let plainChecksum: UInt32
 
-    @inline(__always) static func prefixBytes(_ compression: Compression) -> Int {
-        switch compression {
-        case .plain: 0
-        case .zstd: checksumOffset
-        case .lz4: checksumOffset + 4
-        }
-    }
-
-    @inline(__always) static func compression(of record: UnsafeRawBufferPointer) -> Compression {
-        guard record.count > prefixBytes(.lz4), record[0] <= lz4Tag else { return .plain }
-        return record[0] == lz4Tag ? .lz4 : .zstd
+    @inline(__always) static func isCompressed(_ record: UnsafeRawBufferPointer) -> Bool {
+        record.count > prefixBytes && record[0] == tag
     }
 
     /// The `KeyValue` message in a plain or compressed record.
     @inline(__always) static func message(in record: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
-        UnsafeRawBufferPointer(rebasing: record[prefixBytes(compression(of: record))...])
+        isCompressed(record) ? UnsafeRawBufferPointer(rebasing: record[prefixBytes...]) : record
     }
 
-    static func writePrefix(
-        _ compression: Compression, of plain: UnsafeRawBufferPointer, valueBytes: Int,
-        to stored: UnsafeMutableRawBufferPointer
-    ) {
-        stored[0] = compression == .lz4 ? lz4Tag : zstdTag
+    static func writePrefix(of plain: UnsafeRawBufferPointer, valueBytes: Int, to stored: UnsafeMutableRawBufferPointer)
+    {
+        stored[0] = tag
         stored.storeBytes(of: UInt32(valueBytes).littleEndian, toByteOffset: lengthOffset, as: UInt32.self)
-        guard compression == .lz4 else { return }
         let checksum = moonraft_crc32c(0, plain.baseAddress, plain.count)
         stored.storeBytes(of: checksum.littleEndian, toByteOffset: checksumOffset, as: UInt32.self)
     }
@@ -59,11 +45,10 @@ struct CompressedRecord {
         func number(at offset: Int) -> UInt32 {
             record.loadUnaligned(fromByteOffset: offset, as: UInt32.self).littleEndian
         }
-        compression = Self.compression(of: record)
-        guard compression != .plain, let fields = try? KeyValueView(Self.message(in: record)) else { return nil }
+        guard Self.isCompressed(record), let fields = try? KeyValueView(Self.message(in: record)) else { return nil }
         self.fields = fields
         valueBytes = Int(number(at: Self.lengthOffset))
-        plainChecksum = compression == .lz4 ? number(at: Self.checksumOffset) : nil
+        plainChecksum = number(at: Self.checksumOffset)
         guard valueBytes <= Self.maxValueBytes, !fields.value.isEmpty, fields.value.count <= valueBytes else {
             return nil
         }
@@ -92,39 +77,38 @@ final class RecordCodec {
     /// The protobuf tag of the value in a `KeyValue`.
     private static let valueTag: UInt8 = 5 << 3 | 2
     private static let zeros = [UInt8](repeating: 0, count: 6 << 10)
+    /// LMDB gives a longer record whole pages.
+    private static let maxInlineBytes = 2_000
+    private static let pageBytes = 4_096
 
-    private var codec = ValueCodec()
     private var backoff = CompressionBackoff()
     private var value = ScratchBuffer()
     private var record = ScratchBuffer()
 
     /// Nil if the record should stay as it is.
-    func compress(_ plain: UnsafeRawBufferPointer, with compression: Compression) -> UnsafeRawBufferPointer? {
+    func compress(_ plain: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
         guard plain.count > Self.minValueBytes, let fields = try? KeyValueView(plain),
             (Self.minValueBytes...CompressedRecord.maxValueBytes).contains(fields.value.count),
             !backoff.skips(bytes: plain.count), isCanonical(plain, fields)
         else { return nil }
-        let stored = compress(plain, fields, with: compression)
+        let stored = compress(plain, fields)
         backoff.noteAttempt(bytes: plain.count, succeeded: stored != nil)
         return stored
     }
 
     /// The plain form of a plain or compressed record; nil if it is malformed.
     @inline(__always) func plain(_ stored: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
-        CompressedRecord.compression(of: stored) == .plain ? stored : CompressedRecord(stored).flatMap(decompress)
+        CompressedRecord.isCompressed(stored) ? CompressedRecord(stored).flatMap(decompress) : stored
     }
 
-    /// True for a record that stores no checksum of its plain form.
+    /// True for a plain record.
     func matchesPlainChecksum(_ stored: UnsafeRawBufferPointer) -> Bool {
-        guard let record = CompressedRecord(stored), record.plainChecksum != nil else { return true }
+        guard let record = CompressedRecord(stored) else { return true }
         return decompress(record) != nil
     }
 
-    /// Continues a CRC32C with the plain form of a record; nil if it is malformed.
-    func extend(_ checksum: UInt32, with stored: CompressedRecord) -> UInt32? {
-        guard let own = stored.plainChecksum else {
-            return decompress(stored).map { moonraft_crc32c(checksum, $0.baseAddress, $0.count) }
-        }
+    /// Continues a CRC32C with the plain form of a record.
+    func extend(_ checksum: UInt32, with stored: CompressedRecord) -> UInt32 {
         // A CRC is linear: that of A and B is that of B, plus that of A moved past as many zeros as B has bytes.
         let length = stored.plainBytes
         var moved = ~checksum
@@ -133,21 +117,35 @@ final class RecordCodec {
                 moved = moonraft_crc32c(moved, zeros.baseAddress, min(zeros.count, length - offset))
             }
         }
-        return ~moved ^ own
+        return ~moved ^ stored.plainChecksum
+    }
+
+    /// Whether a record has become so much shorter that this is worth the time of its writer and its readers.
+    static func isWorthwhile(plainBytes: Int, storedBytes: Int) -> Bool {
+        let before = space(for: plainBytes)
+        let after = space(for: storedBytes)
+        if before <= pageBytes { return 5 * after <= 3 * before }
+        // For a long value, compression would be most of the cost of a put.
+        return 2 * after <= before || (after < before && 2 * storedBytes <= plainBytes)
+    }
+
+    /// About how much of the file a record takes, with its trailer and the header of its page.
+    private static func space(for length: Int) -> Int {
+        length <= maxInlineBytes ? length : ((length + 23) / pageBytes + 1) * pageBytes
     }
 
     private func compress(
-        _ plain: UnsafeRawBufferPointer, _ fields: KeyValueView, with compression: Compression
+        _ plain: UnsafeRawBufferPointer, _ fields: KeyValueView
     ) -> UnsafeRawBufferPointer? {
         let target = value.take(fields.value.count)
-        guard let count = codec.compress(fields.value, with: compression, to: target) else { return nil }
+        guard let count = ValueCodec.compress(fields.value, to: target) else { return nil }
         var compressed = fields
         compressed.value = UnsafeRawBufferPointer(rebasing: target[..<count])
-        let prefixBytes = CompressedRecord.prefixBytes(compression)
+        let prefixBytes = CompressedRecord.prefixBytes
         let length = prefixBytes + compressed.encodedSize
-        guard compression.isWorthwhile(plainBytes: plain.count, storedBytes: length) else { return nil }
+        guard Self.isWorthwhile(plainBytes: plain.count, storedBytes: length) else { return nil }
         let stored = UnsafeMutableRawBufferPointer(rebasing: record.take(plain.count)[..<length])
-        CompressedRecord.writePrefix(compression, of: plain, valueBytes: fields.value.count, to: stored)
+        CompressedRecord.writePrefix(of: plain, valueBytes: fields.value.count, to: stored)
         if let start = stored.baseAddress { compressed.encode(to: start + prefixBytes) }
         return UnsafeRawBufferPointer(stored)
     }
@@ -155,13 +153,11 @@ final class RecordCodec {
     private func decompress(_ stored: CompressedRecord) -> UnsafeRawBufferPointer? {
         let plain = record.take(stored.plainBytes)
         let gap = Self.encode(stored.fields, leaving: stored.valueBytes, to: plain)
-        guard codec.decompress(stored.fields.value, with: stored.compression, to: .init(rebasing: plain[gap])) else {
+        guard ValueCodec.decompress(stored.fields.value, to: .init(rebasing: plain[gap])) else {
             return nil
         }
         // Hashes trust this checksum, so no comparison of members would notice a value that differs from it.
-        if let checksum = stored.plainChecksum, checksum != moonraft_crc32c(0, plain.baseAddress, plain.count) {
-            return nil
-        }
+        guard stored.plainChecksum == moonraft_crc32c(0, plain.baseAddress, plain.count) else { return nil }
         return UnsafeRawBufferPointer(plain)
     }
 

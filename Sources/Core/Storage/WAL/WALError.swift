@@ -11,8 +11,8 @@ package enum WALError: Error, Equatable, Sendable {
     case corrupt(segment: String, offset: UInt64, reason: String)
     /// The log no longer has the entries that the state machine needs next. Either of them may be at fault.
     case beginsTooLate(segment: String, firstIndex: UInt64, needed: UInt64)
-    /// Written by a newer release.
-    case unsupportedVersion(segment: String, found: UInt32, supported: UInt32)
+    /// Written by another release.
+    case unsupportedVersion(segment: String, found: UInt32)
     /// There is no log in the directory.
     case missing(directory: String)
     /// There already is a log in the directory.
@@ -35,9 +35,8 @@ extension WALError: CustomStringConvertible {
         case .beginsTooLate(let segment, let firstIndex, let needed):
             return "write-ahead log: the log begins at index \(firstIndex) in segment \(segment), "
                 + "but the state machine needs entries from \(needed) on"
-        case .unsupportedVersion(let segment, let found, let supported):
-            return "write-ahead log: segment \(segment) has format version \(found); "
-                + "this release reads up to \(supported)"
+        case .unsupportedVersion(let segment, let found):
+            return "write-ahead log: segment \(segment) \(StoredFormats.problem(ofLog: found))"
         case .missing(let directory):
             return "write-ahead log: no log in \"\(directory)\""
         case .exists(let directory):

@@ -1,4 +1,4 @@
-// The format of a log segment, version 1. docs/internals/storage-format.md contains the same tables and explains how the log
+// The format of a log segment, version 2. docs/internals/storage-format.md contains the same tables and explains how the log
 // survives a crash. Integers are little-endian.
 //
 // Segment file "SSSSSSSSSSSSSSSS-IIIIIIIIIIIIIIII.wal": sequence and first index in hexadecimal.
@@ -6,7 +6,7 @@
 // Segment header, 128 bytes, durable before the file gets its name:
 //
 //     0   magic "MRAFTWAL"
-//     8   format version u32 = 1
+//     8   format version u32 = 2
 //     12  header bytes u32 = 128
 //     16  sequence u64           one above that of the segment before
 //     24  first index u64        one above the last entry of the segment before
@@ -39,7 +39,7 @@ import MoonraftBase
 import MoonraftDisk
 
 enum WALFormat {
-    static let version: UInt32 = 1
+    static let version: UInt32 = 2
     /// "MRAFTWAL" read as a little-endian integer.
     static let magic: UInt64 = 0x4c41_5754_4641_524d
     static let segmentHeaderBytes = 128
@@ -157,7 +157,7 @@ struct WALSegmentHeader: Equatable {
             throw corrupt(0, "the segment header does not match its checksum")
         }
         guard half(8) == WALFormat.version else {
-            throw .unsupportedVersion(segment: name, found: half(8), supported: WALFormat.version)
+            throw .unsupportedVersion(segment: name, found: half(8))
         }
         guard half(12) == UInt32(WALFormat.segmentHeaderBytes), word(104) == 0, word(112) == 0 else {
             throw corrupt(12, "reserved fields of the segment header are set")

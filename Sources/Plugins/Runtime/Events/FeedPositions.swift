@@ -23,18 +23,18 @@ package struct FeedPositions: Sendable {
         self.clusterID = clusterID
     }
 
-    /// The first revision that each binding has not received. Empty if there is no file, or if it is from another
+    /// The first revision that each binding has not received. Nil if there is no file, or if it is from another
     /// cluster, whose revisions mean nothing here.
     ///
     /// - Throws: why the file cannot be read.
-    package func read() throws(SinkError) -> [String: Int64] {
-        guard let text = try file.read(maximum: Self.maxBytes) else { return [:] }
+    package func read() throws(SinkError) -> [String: Int64]? {
+        guard let text = try file.read(maximum: Self.maxBytes) else { return nil }
         var lines = text.split(separator: "\n")[...]
         let header = lines.popFirst()?.split(separator: " ") ?? []
         guard header.count == 4, header.starts(with: ["moonraft", "feeds", "1"]),
             let cluster = UInt64(header[3], radix: 16)
         else { throw SinkError("\(file.path): not a file of positions") }
-        guard cluster == clusterID else { return [:] }
+        guard cluster == clusterID else { return nil }
         var positions: [String: Int64] = [:]
         for line in lines {
             let parts = line.split(separator: " ")

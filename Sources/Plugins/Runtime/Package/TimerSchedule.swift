@@ -80,8 +80,7 @@ package enum TimerSchedule: Sendable, Equatable {
         }
         if let cursor = last.cursor {
             state.startedAt = last.startedAt
-            // A run that began below level 0.6 has no version.
-            if !last.version.isEmpty { state.version = last.version }
+            state.version = last.version
             state.steps = last.steps &+ 1
             return .run(state, cursor: cursor)
         }

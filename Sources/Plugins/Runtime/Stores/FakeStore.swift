@@ -28,7 +28,6 @@ package final class FakeStore: EvaluatingStore {
         let times = Times(clock)
         self.times = times
         super.init(store: MVCCStore(), reader: NoRecords(), written: times.written)
-        run(Command.raiseFeatureLevel(to: .newest))
     }
 
     package override func state(of derived: DerivedPrefix, plugin: String) -> DerivedState { derivedState }

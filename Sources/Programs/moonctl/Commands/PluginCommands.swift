@@ -128,7 +128,6 @@ struct PluginCommands: AsyncParsableCommand {
     private static func ask<Response: Decodable>(
         _ method: String, _ path: String, _ endpoint: Endpoint, _ session: Session
     ) async throws(ConnectError) -> Response {
-        // Below feature level 0.6, a token that a plugin has issued is valid on one member only.
         let options = session.options
         let token: String?
         do throws(CallError) {

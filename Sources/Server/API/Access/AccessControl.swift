@@ -253,7 +253,6 @@ final class AccessControl {
             if identity.isUnprivileged && user.permissions.isRoot { return .failure(.rootByName) }
             return .success(SignedInUser(user, identifiedAs: identity))
         }
-        guard node.status.featureLevel >= .version07 else { return .failure(.externalUsersNeedUpgrade) }
         let user = user(for: Principal(name: name, externalRoles: ExternalRoles(identity.roles)))
         return user.map { .success(SignedInUser($0, identifiedAs: identity)) } ?? .failure(.nameIsTaken)
     }
@@ -280,8 +279,6 @@ final class AccessControl {
 }
 
 extension RPCStatus {
-    fileprivate static let externalUsersNeedUpgrade = RPCStatus(
-        .failedPrecondition, "moonraft: users without an account in the cluster need feature level 0.7")
     fileprivate static let rootByName = RPCStatus(
         .permissionDenied,
         "moonraft: the name in a token cannot select a user with the role root; use user_roles or group_roles")

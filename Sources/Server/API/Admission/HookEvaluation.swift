@@ -99,7 +99,7 @@ final class HookEvaluation {
         chain.beginRequest(
             hasReadIndex: hasReadIndex, pending: attempts?.needsAppliedState == true ? nil : gate.conflicts.pending,
             earlier: attempts?.sideEffects)
-        if request.endsLease, let keys = leases?[request.lease], gate.context.status.featureLevel >= .version06 {
+        if request.endsLease, let keys = leases?[request.lease] {
             chain.track(keys, endedBy: request)
         }
         if leases != nil || script != nil || request.isForced || chain.skipCachedHooks(request, identity) {
@@ -231,7 +231,7 @@ final class HookEvaluation {
 
     /// The plugins that do not see the keys which this request ends: it is forced, or their failure policy is open.
     private var missingSubscribers: [String] {
-        guard request.ops.contains(where: { $0.kind == .deleteRange }), gate.context.status.featureLevel >= .version06
+        guard request.ops.contains(where: { $0.kind == .deleteRange })
         else { return [] }
         return chain.missingSubscribers
     }

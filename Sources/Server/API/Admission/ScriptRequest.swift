@@ -8,8 +8,6 @@ final class ScriptRequest {
     let call: ScriptCall
     /// For a timer or a job: its state after this step, apart from what the step returns and reports.
     private let step: TimerStep?
-    /// Whether the end of a run is recorded. Release 0.5 would drop that.
-    private let recordsEnd: Bool
     /// Whether the run goes on when the script has returned no cursor, with the next missed end.
     var repairsEach = false
     /// What the last evaluation has returned: JSON from a procedure, otherwise a cursor.
@@ -19,10 +17,9 @@ final class ScriptRequest {
     var revision: Int64?
 
     /// - Parameter step: its kind counts only if the run ends.
-    init(_ call: ScriptCall, step: TimerStep? = nil, recordsEnd: Bool = false) {
+    init(_ call: ScriptCall, step: TimerStep? = nil) {
         self.call = call
         self.step = step
-        self.recordsEnd = recordsEnd
     }
 
     /// Whether the run is ended although the script would go on.
@@ -40,7 +37,7 @@ final class ScriptRequest {
         step.state.job?.failure = isCutOff ? cutOffReason : ""
         if result != nil {
             step.kind = .advance
-        } else if recordsEnd, !repairsEach {
+        } else if !repairsEach {
             let version = step.state.version
             step.state.completedAt = timeSince1970().wholeMilliseconds
             step.state.job?.completedVersion = version

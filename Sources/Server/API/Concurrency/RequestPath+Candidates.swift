@@ -24,7 +24,7 @@ extension RequestPath {
         }
         gate?.refreshIfReloaded()
         let subscribers = (gate?.plugins.set.keySubscriptions ?? []).filter { $0.contains(key) }.map(\.plugin)
-        guard !subscribers.isEmpty, context.status.featureLevel >= .version06 else {
+        guard !subscribers.isEmpty else {
             return propose(Command.encode(kind: .txn, origin: .core, body: txn), then: done)
         }
         let delay = TimeAmount.milliseconds(StateMachineConfiguration.maxScriptDelayMilliseconds)

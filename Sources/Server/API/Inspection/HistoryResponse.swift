@@ -10,8 +10,7 @@ import MoonraftStateMachine
 import MoonraftText
 
 extension Moonraftpb_KeyVersion {
-    /// - Parameter estimates: for revisions from before the cluster had its table of times.
-    init(_ version: KeyVersion, _ times: RevisionTimes, estimates: WriteTimes?) {
+    init(_ version: KeyVersion, _ times: RevisionTimes) {
         self.init()
         revision = version.revision.main
         deleted = version.isTombstone
@@ -19,9 +18,6 @@ extension Moonraftpb_KeyVersion {
         if let seconds = times.seconds(of: revision) {
             earliest = seconds.lowerBound * 1000
             latest = seconds.upperBound * 1000 + 999
-        } else if let (after, before) = estimates?.written(revision) {
-            earliest = Self.milliseconds(after ?? 0)
-            latest = Self.milliseconds(before)
         }
     }
 

@@ -86,9 +86,7 @@ final class InspectionService {
             let versions = range.key.withUnsafeBytes {
                 store.versions(of: $0, before: wanted.before > 0 ? wanted.before : .max, limit: limit + 1)
             }
-            response.versions = versions.prefix(limit).map {
-                .init($0, times, estimates: request.path.gate?.engine.times)
-            }
+            response.versions = versions.prefix(limit).map { .init($0, times) }
             response.more = versions.count > limit
             response.hasAuthors_p = request.isFromAdministrator
             guard response.hasAuthors_p, !versions.isEmpty else { return respond(request, response, about: range) }

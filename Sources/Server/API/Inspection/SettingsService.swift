@@ -69,9 +69,8 @@ struct SettingsService {
     }
 
     private func makeDraft(_ wanted: Moonraftpb_SettingsRequest, by request: Request) throws -> Draft {
-        guard let settings = context.options.settings, context.status.featureLevel >= .version07 else {
-            throw RPCStatus(
-                .failedPrecondition, "moonraft: replicated settings need feature level 0.7; finish the upgrade")
+        guard let settings = context.options.settings else {
+            throw RPCStatus(.failedPrecondition, "moonraft: this member has no replicated settings")
         }
         let history = stored
         var draft = Draft(current: history.current, wanted: wanted)

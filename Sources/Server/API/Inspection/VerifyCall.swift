@@ -28,16 +28,16 @@ enum VerifyCall {
         }
         OwnedThread(name: "verify") { [set = gate.plugins.set, node = request.context.node] in
             let derivations = set.derivations.filter { plugin.isEmpty || $0.plugin == plugin }
-            let result = Result { try verify(derivations, of: set, node, engine.times) }
+            let result = Result { try verify(derivations, of: set, node) }
             engine.isVerifying.store(false, ordering: .relaxed)
             loop.eventLoop.execute { loop.batch { respond.body(result) } }
         }.detach()
     }
 
-    private static func verify(_ derivations: [Derivation], of set: PluginSet, _ node: Node, _ times: WriteTimes) throws
+    private static func verify(_ derivations: [Derivation], of set: PluginSet, _ node: Node) throws
         -> Moonraftpb_ScanResponse
     {
-        let store = try PolicyStoreView(node, times)
+        let store = try PolicyStoreView(node)
         var response = Moonraftpb_ScanResponse()
         for derivation in derivations {
             let before = node.status.replicated.timers.withLock { $0 }

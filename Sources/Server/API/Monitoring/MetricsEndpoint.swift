@@ -118,9 +118,6 @@ enum MetricsEndpoint {
             "Whether the cluster is below the feature level of this release, so that members can still go back.",
             status.featureLevel < .newest ? 1 : 0)
         out.single(
-            "moonraft_database_checksums", .gauge, "Whether the records in the database have checksums.",
-            status.backend.hasChecksums.load(ordering: .relaxed) ? 1 : 0)
-        out.single(
             "moonraft_database_damaged", .gauge, "Whether the database is damaged and has not been repaired yet.",
             status.isDamaged.load(ordering: .relaxed) ? 1 : 0)
         out.single(

@@ -26,7 +26,7 @@ final class PolicyGate {
         self.context = context
         keySetChanges = engine.holder.current.environment.keySetChanges
         conflicts = ConflictQueue(context)
-        view = try PolicyStoreView(context.node, engine.times)
+        view = try PolicyStoreView(context.node)
         // Create this after everything that can fail, because the loop keeps a reference to it.
         outbox = AuditOutbox(
             engine.thread, context.loop, startID: engine.startID,

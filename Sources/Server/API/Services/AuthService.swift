@@ -135,10 +135,6 @@ final class AuthService {
         guard accepted.token.isEmpty else { return respond(request, accepted.token) }
         var login = accepted
         login.token = SimpleToken.make(context.status.commitIndex.load(ordering: .relaxed))
-        guard context.status.featureLevel >= .version06 else {
-            context.node.logins.add(login)
-            return respond(request, login.token)
-        }
         path.propose(Command.pluginLogin(login)) { [self, token = login.token] failure in
             if let failure { request.reject(failure) } else { respond(request, token) }
         }

@@ -63,9 +63,6 @@ enum JobCall {
     }
 
     private static func find(_ name: String, _ request: Request) throws(RPCStatus) -> (LoadedPlugin, PolicyGate) {
-        guard request.context.status.featureLevel >= .version06 else {
-            throw RPCStatus(.failedPrecondition, "moonraft: jobs need feature level \(FeatureLevel.version06)")
-        }
         request.path.gate?.refreshIfReloaded()
         if request.path.gate?.isOutdated == true { throw .pluginsMissing }
         let plugins = request.path.gate?.plugins.set.plugins ?? []

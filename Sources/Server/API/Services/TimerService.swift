@@ -57,14 +57,13 @@ final class TimerService {
         }
         if gate.isOutdated { return }
         let table = context.status.replicated.timers.withLock { $0 }
-        let hasJobs = context.status.featureLevel >= .version06
-        if hasJobs { markOutdatedJobs(table) }
+        markOutdatedJobs(table)
         let now = timeSince1970().wholeMilliseconds
         for plugin in gate.plugins.set.plugins {
             for (function, schedule) in plugin.timers {
                 let script = Script(plugin: plugin, function: function, hook: .timer)
                 guard isFree(script.name, table) else { continue }
-                switch schedule.action(after: table[script.name], version: hasJobs ? plugin.version : "", now: now) {
+                switch schedule.action(after: table[script.name], version: plugin.version, now: now) {
                 case .wait(let time): delay = min(delay, .milliseconds(min(time - now, 1000)))
                 case .begin(let state): record(state, of: script)
                 case .run(var state, let cursor):
@@ -72,7 +71,7 @@ final class TimerService {
                     run(TimerStep(timer: script.name, state: state), of: script)
                 }
             }
-            for (function, schedule) in plugin.jobs where hasJobs {
+            for (function, schedule) in plugin.jobs {
                 advance(Script(plugin: plugin, function: function, hook: .job), schedule, table, now: now)
             }
         }
@@ -182,7 +181,7 @@ final class TimerService {
         running.insert(script.name)
         let call = ScriptCall(
             step: script.function, of: script.plugin.id, step.state, missed: missed)
-        let scriptRequest = ScriptRequest(call, step: step, recordsEnd: context.status.featureLevel >= .version06)
+        let scriptRequest = ScriptRequest(call, step: step)
         scriptRequest.repairsEach = missed != nil
         let client = OriginalClient(.withoutClient(Method.call.id, on: context.loop), as: call.timerIdentity)
         let admission = Admission(Request(client.call, path), .call, AdmissionCheck.ownHooks, for: client)
@@ -228,8 +227,8 @@ final class TimerService {
 }
 
 extension PolicyGate {
-    /// What a run of this job builds, if the cluster can record that.
+    /// What a run of this job builds.
     func derivation(builtBy job: String) -> Derivation? {
-        context.status.featureLevel >= .version07 ? plugins.set.derivations.first { $0.job == job } : nil
+        plugins.set.derivations.first { $0.job == job }
     }
 }

@@ -74,11 +74,6 @@ final class EtcdExport {
                 }
                 if !unchanged {
                     isSound = try put(bucket, key, value)
-                } else if bucket == .meta, key.elementsEqual(Backend.formatKey.utf8) {
-                    // The exported records have no checksums, so earlier releases can restore them too.
-                    try withUnsafeBytes(of: Backend.plainFormatVersion.bigEndian) { version throws(DiskError) in
-                        try writer.put(key: key, value: version)
-                    }
                 } else {
                     try writer.put(key: key, value: value)
                 }

@@ -19,6 +19,8 @@ struct EtcdContents {
     var storageVersion = ""
     /// Whether we wrote the file, and etcd has not run on it since.
     var isOwn = false
+    /// Whether a release before 0.8 wrote the file. Only the buckets of etcd are read then.
+    var isFromOlderRelease = false
     /// Active in the old cluster. A new one has none.
     var alarms: [Alarm] = []
 }
@@ -143,6 +145,12 @@ final class EtcdImport {
     private func finishOwnMeta() throws(BackendFileError) {
         if ownMeta.isEmpty { return }
         defer { ownMeta = [] }
+        if let version = ownMeta.first(where: { $0.key.elementsEqual(Backend.formatKey.utf8) })?.value,
+            version.reduce(0, { $0 &<< 8 | UInt32($1) }) < Backend.formatVersion
+        {
+            contents.isFromOlderRelease = !hasClusterVersion
+            return
+        }
         var meta = StoredMeta()
         for (key, value) in ownMeta {
             let isSound = key.withUnsafeBytes { key in value.withUnsafeBytes { meta.read(key, $0) } }

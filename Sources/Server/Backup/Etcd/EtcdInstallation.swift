@@ -7,8 +7,8 @@ enum EtcdInstallation {
     /// The size of the buffer for pairs. Each time it is full, one durable transaction follows.
     private static let batchBytes = 32 << 20
 
-    static func fill(_ backend: Backend, from file: BoltFile, compression: Compression) throws {
-        var batch = PairBatch(compression: compression)
+    static func fill(_ backend: Backend, from file: BoltFile) throws {
+        var batch = PairBatch()
         var failure: BackendError?
         do throws(BackendFileError) {
             _ = try EtcdImport.read(file) { bucket, key, value throws(BackendFileError) in
@@ -29,11 +29,8 @@ enum EtcdInstallation {
 
 /// Pairs in one contiguous buffer.
 private struct PairBatch {
-    private let compression: Compression
     private(set) var bytes: [UInt8] = []
     private var pairs: [(bucket: BackendBucket, keyBytes: Int, valueBytes: Int)] = []
-
-    init(compression: Compression) { self.compression = compression }
 
     mutating func add(_ bucket: BackendBucket, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) {
         bytes.append(contentsOf: key)
@@ -44,7 +41,7 @@ private struct PairBatch {
     /// Writes and removes all pairs.
     mutating func write(to backend: Backend) throws(BackendError) {
         try bytes.withRawBytes { bytes throws(BackendError) in
-            try backend.update(allowing: compression) { transaction throws(BackendError) in
+            try backend.update { transaction throws(BackendError) in
                 var start = 0
                 for pair in pairs {
                     let middle = start + pair.keyBytes

@@ -102,8 +102,8 @@ package final class ReplayedState {
         // The end of an import clears the table.
         if machine.times.newestRow == nil { times = machine.times }
         uncommittedBytes += entry.data.count + (result.events?.bytes.count ?? 0)
-        if case .featureLevelUnsupported(let number) = result.effect {
-            throw ArchiveError(UnsupportedFeatureLevel(number: number).description)
+        if case .featureLevelUnsupported(let level) = result.effect {
+            throw ArchiveError(UnsupportedFeatureLevel(level).description)
         }
     }
 
@@ -120,7 +120,7 @@ package final class ReplayedState {
             else {
                 continue
             }
-            try backend.update(allowing: machine.featureLevel.compression) {
+            try backend.update {
                 transaction throws(BackendError) in try transaction.write(pending)
             }
             if let records = pending.records { machine.store.release(records) }

@@ -44,6 +44,8 @@ package struct SnapshotReport: Equatable, Sendable {
     package var version = ""
     /// Whether etcd wrote the file, or ran on one of ours.
     package var isFromEtcd = false
+    /// Whether it is an export of a release before 0.8. It counts as a file of etcd.
+    package var isFromOlderRelease = false
     /// The alarms of the old cluster, if etcd wrote the file.
     package var alarms: [Alarm] = []
     /// The size of the contents in our database, if the file is one of bbolt.
@@ -178,17 +180,13 @@ package final class BackupFile {
     // MARK: Reading
 
     /// Makes a backend with the contents in a directory, which must be empty. Call ``inspect()`` first.
-    ///
-    /// - Parameter compression: how an export gets compressed again. It may not fit the quota of its cluster otherwise.
-    package func install(in directory: String, _ configuration: BackendConfiguration, compression: Compression = .plain)
-        throws
-    {
+    package func install(in directory: String, _ configuration: BackendConfiguration) throws {
         begin("Writing the database")
         switch try form() {
         case .lmdb: try copyData(to: BackendFiles.data(directory))
         case .bolt:
             try EtcdInstallation.fill(
-                Backend(path: directory, configuration: configuration), from: BoltFile(self), compression: compression)
+                Backend(path: directory, configuration: configuration), from: BoltFile(self))
         }
     }
 

@@ -42,7 +42,7 @@ struct NewMember {
         configuration.mapBytes = max(configuration.mapBytes, 2 * bytes + (64 << 20))
         let isMoved = takesFile && (try? disk.rename(file.path, to: BackendFiles.data(directory.database))) != nil
         if !isMoved {
-            try file.install(in: directory.database, configuration, compression: meta.featureLevel.compression)
+            try file.install(in: directory.database, configuration)
         }
         try writeState(to: Backend(path: directory.database, configuration: configuration, checksRecords: !takesFile))
         let log = try WAL.create(

@@ -15,13 +15,12 @@ package enum OfflineDefragmentation {
         guard DataDirectory.hasData(options.dataDirectory, disk: disk) else {
             throw SnapshotError("\"\(options.dataDirectory)\" contains no member")
         }
-        let directory = try DataDirectory(root: options.dataDirectory, disk: disk)
+        let directory = try DataDirectory(checking: options.dataDirectory)
         defer { try? directory.close() }
         let backend = try Backend(path: directory.database, configuration: options.backend)
         let before = try backend.sizes()
         try DiskSpace.check(directory.database, for: before.inUseBytes, leaving: 0)
-        let rebuild = try BackendRebuild(
-            of: backend, allowing: backend.committedMeta()?.featureLevel.compression ?? .plain)
+        let rebuild = try BackendRebuild(of: backend)
         do {
             while try rebuild.copyRecords(maxBytes: stepBytes) > 0 {}
             try rebuild.copyState()

@@ -105,6 +105,7 @@ struct SnapshotInspection {
         report.hash = contents.hash
         report.version = contents.isOwn ? ProductVersion.storage : contents.storageVersion
         report.isFromEtcd = !contents.isOwn
+        report.isFromOlderRelease = contents.isFromOlderRelease
         report.alarms = contents.alarms
         return finished(dataBytes, hasDigest)
     }
@@ -118,11 +119,8 @@ struct SnapshotInspection {
     }
 
     private func checkOwnMeta() throws(BackendFileError) {
-        guard let format else { throw BackendFileError("bucket meta", "has no format version") }
-        guard format >= 1, format <= Backend.formatVersion else {
-            throw BackendFileError(
-                "bucket meta",
-                "has format version \(format); this release reads up to \(Backend.formatVersion)")
+        guard format == Backend.formatVersion else {
+            throw BackendFileError("file", StoredFormats.problem(ofDatabase: format))
         }
         guard report.meta.appliedIndex > 0 else {
             throw BackendFileError("bucket meta", "has no applied index")

@@ -25,7 +25,7 @@ package enum SnapshotSave {
     ) throws(SnapshotError) -> Outcome {
         do {
             let disk = PosixDisk()
-            let directory = try DataDirectory(root: options.dataDirectory, disk: disk)
+            let directory = try DataDirectory(checking: options.dataDirectory)
             defer { try? directory.close() }
             guard try WAL.exists(disk: disk, directory: directory.wal) else {
                 throw SnapshotError("\"\(options.dataDirectory)\" contains no member")

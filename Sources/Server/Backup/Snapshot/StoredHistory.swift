@@ -56,7 +56,7 @@ package final class StoredHistory {
                 guard try WAL.exists(disk: PosixDisk(), directory: path + "/member/wal") else {
                     throw SnapshotError("\"\(path)\" contains no member")
                 }
-                let directory = try DataDirectory(root: path, disk: PosixDisk())
+                let directory = try DataDirectory(checking: path)
                 backend = try Backend(path: directory.database, configuration: options.backend)
                 missingEntries = try SnapshotSave.missingEntries(backend, directory, options.wal)
                 self.directory = directory

@@ -189,9 +189,6 @@ package struct LogEventLine: Sendable {
         case .featureLevelRaised(let level):
             self.init(.info, "raised the feature level")
             add("feature_level", level.description)
-        case .databaseConverted(let hasChecksums):
-            self.init(.info, "converted the database")
-            add("checksums", hasChecksums ? "on" : "off")
 
         // Scheduled backups.
         case .backupSaved(let file, let revision, let bytes, let took, let removed):

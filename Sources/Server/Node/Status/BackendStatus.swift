@@ -12,8 +12,6 @@ package struct BackendStatus: ~Copyable, Sendable {
     let committedRecordBytes = Atomic(0)
     /// Records deleted by compaction.
     package let compactedRecords = Atomic<UInt64>(0)
-    /// Whether the records in the database have checksums, and whether all members could read them.
-    package let hasChecksums = Atomic<Bool>(false)
     package let isDefragmenting = Atomic<Bool>(false)
     /// Bytes of records that the present defragmentation has copied, or the last one.
     package let defragmentedBytes = Atomic<UInt64>(0)

@@ -61,7 +61,7 @@ import Synchronization
         term.store(replica.term, ordering: .relaxed)
         leader.store((replica.leader ?? 0).rawValue, ordering: .relaxed)
         isPublished.store(
-            replica.isPublished && replica.knowsClusterVersion && !replica.awaitsLineageID, ordering: .relaxed)
+            replica.isPublished && replica.knowsClusterVersion && !replica.machine.isLineagePending, ordering: .relaxed)
         isLearner.store(replica.isLearner, ordering: .relaxed)
         commitIndex.store(replica.commitIndex, ordering: .relaxed)
         appliedIndex.store(replica.machine.appliedIndex, ordering: .relaxed)

@@ -16,6 +16,8 @@ package struct ReplicatedState: ~Copyable, Sendable {
     package let records = Mutex(NamedRecords())
     /// When the revisions were written, just as new.
     package let times = Mutex(RevisionTimes())
+    /// The revision up to which `times` is complete. Readers of the store see a revision a moment earlier.
+    package let timedRevision = Atomic<Int64>(0)
     /// `AuthState.activeRevision` of the users and roles in `auth`; 0 while authentication is off.
     package let authRevision = Atomic<UInt64>(0)
     private let authState = Mutex(AuthState())
@@ -23,10 +25,10 @@ package struct ReplicatedState: ~Copyable, Sendable {
     package let activeAlarms = Mutex<[Alarm]>([])
     /// A bit for each type of alarm that is active for any member, so a request needs no lock.
     package let alarms = Atomic<UInt8>(0)
-    private let featureLevelNumber = Atomic(FeatureLevel.oldest.rawValue)
+    private let featureLevelNumber = Atomic(FeatureLevel.oldest.number)
 
     var auth: AuthState { authState.withLock { $0 } }
-    var featureLevel: FeatureLevel { FeatureLevel(atMost: UInt32(featureLevelNumber.load(ordering: .relaxed))) }
+    var featureLevel: FeatureLevel { FeatureLevel(number: featureLevelNumber.load(ordering: .relaxed)) }
 
     func publishInitialState(of machine: StateMachine) {
         publish(machine.auth)
@@ -48,5 +50,5 @@ package struct ReplicatedState: ~Copyable, Sendable {
 
     func publish(_ named: NamedRecords) { records.withLock { $0 = named } }
 
-    func publish(_ level: FeatureLevel) { featureLevelNumber.store(level.rawValue, ordering: .relaxed) }
+    func publish(_ level: FeatureLevel) { featureLevelNumber.store(level.number, ordering: .relaxed) }
 }

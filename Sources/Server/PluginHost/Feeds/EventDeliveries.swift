@@ -47,13 +47,10 @@ final class EventDeliveries {
     /// The maximum number of removed bindings whose positions are kept.
     private static let maxRemoved = 64
 
-    /// - Parameter isFirstRun: whether the member has never run with this sink directory. Its data then comes from
-    ///   elsewhere, such as a backup, and feeds do not deliver it.
     init(
-        node: Node, shared: SharedFeeds, sinkDirectory: String, isFirstRun: Bool, logger: Logger,
+        node: Node, shared: SharedFeeds, sinkDirectory: String, logger: Logger,
         fatal: @escaping FatalHandler
     ) {
-        origins = FeedOrigins(floor: isFirstRun ? node.store.currentRevision : 0)
         restore = RestoreGap(node.peerInfo.lineage ?? LineageSummary())
         firstRevision = node.store.currentRevision
         self.node = node
@@ -61,14 +58,20 @@ final class EventDeliveries {
         source = FeedSource(node: node, fatal: fatal)
         positions = FeedPositions(directory: sinkDirectory, clusterID: node.clusterID)
         self.logger = logger
+        var isFirstRun = false
         do throws(SinkError) {
-            parked = try positions.read()
+            let stored = try positions.read()
+            isFirstRun = stored == nil
+            parked = stored ?? [:]
         } catch {
             logger.error(
                 "cannot read the positions of change feeds: they start again at the oldest revision",
                 metadata: ["error": "\(error.message)"])
             isStoreBroken = true
         }
+        // The data of a member that has never run with this sink directory comes from elsewhere, such as a backup. Feeds do not
+        // deliver it.
+        origins = FeedOrigins(floor: isFirstRun ? node.store.currentRevision : 0)
         if restore.isNew { parked = parked.mapValues { _ in 1 } }
         if restore.forced != nil { unaware = Set(parked.keys) }
         // A member that starts without its database gets all of it back.
@@ -390,7 +393,8 @@ final class EventDeliveries {
             let delivered = feeds.filter(\.isShared).map { (id: $0.statistics.id, revision: $0.durable) }
             shared.share(delivered, term: node.status.term.load(ordering: .relaxed))
         }
-        if isStored || (feeds.isEmpty && parked.isEmpty) { return }
+        // Without feeds, the file still tells the next start that it is not the first.
+        if isStored { return }
         let rows = feeds.map { (id: $0.statistics.id, revision: $0.durable) } + parked.map { (id: $0, revision: $1) }
         do throws(SinkError) {
             try positions.write(rows.sorted { $0.id < $1.id })
