@@ -50,48 +50,33 @@ struct ArchiveStatusTests {
 
     @Test func anotherMemberFollowsTheWritersWindowInBothDirections() {
         var period = RestorablePeriod()
-        func update(_ window: WindowAnnouncement?, uploaded: UInt64?, at second: Int) -> ClosedRange<Int64>? {
-            let changes = uploaded.map { ChangesAnnouncement(index: $0, isRestorable: true) }
-            return period.update(
-                writers: [WriterReport(window: window, changes: changes)],
-                listed: WindowAnnouncement(start: 5, end: 50, lastIndex: 7), committed: 9,
-                now: .distantPast + .seconds(second), wallTime: .seconds(second))
-        }
-        let whole = WindowAnnouncement(start: 10, end: 90, lastIndex: 9)
-        let periods = [
-            update(whole, uploaded: 9, at: 100),
-            update(WindowAnnouncement(start: 10, end: 20, lastIndex: 3), uploaded: 9, at: 101),
-            update(WindowAnnouncement(), uploaded: nil, at: 102),
-            // No writer, and then one of release 0.6.
-            update(nil, uploaded: nil, at: 103),
-            update(nil, uploaded: 9, at: 104),
+        let reports = [
+            ArchiveReport(index: 9, isRestorable: true, windowStart: 10, windowEnd: 90),
+            ArchiveReport(index: 3, isRestorable: true, windowStart: 10, windowEnd: 20), ArchiveReport(index: 9),
         ]
-        #expect(periods == [10...100, 10...20, nil, 5...50, 5...104])
+        let periods = reports.map {
+            period.update($0, listed: reports[0], committed: 9, now: .distantPast, wallTime: .seconds(100))
+        }
+        #expect(periods == [10...100, 10...20, nil])
     }
 
     @Test(arguments: [0, 1]) func aWriterWhoseClockIsAheadDoesNotMakeAStalledArchiveLookFresh(excess: Int64) {
         var period = RestorablePeriod()
-        let window = WindowAnnouncement(start: 5, end: 100 + BackupPlan.clockTolerance + excess, lastIndex: 8)
+        let report = ArchiveReport(index: 8, windowStart: 5, windowEnd: 100 + BackupPlan.clockTolerance + excess)
         let reported = period.update(
-            writers: [WriterReport(window: window)], listed: WindowAnnouncement(start: 5, end: 50, lastIndex: 7),
-            committed: 9, now: .distantPast, wallTime: .seconds(100))
+            report, listed: ArchiveReport(windowEnd: 50), committed: 9, now: .distantPast, wallTime: .seconds(100))
         #expect(reported == (excess == 0 ? 5...100 : 5...50))
-    }
-
-    @Test func aWindowTravelsBetweenTheLinesOfRelease06() {
-        let (writer, other) = (SharedBackups(), SharedBackups())
-        writer.send { other.received($0, from: 1, at: 100) }
-        let window = WindowAnnouncement(start: 1, end: 2, lastIndex: 3, provenTime: 4)
-        writer.report(BackupAnnouncement(time: 1, timelineID: 1))
-        writer.report(
-            archived: WriterReport(window: window, changes: ChangesAnnouncement(index: 3, isRestorable: true)))
-        #expect(other.windows == [1: window] && other.news.count == 1 && other.archived[1]?.index == 3)
-        #expect(WindowAnnouncement("window 1 2 -3 4") == nil)
     }
 
     @Test(arguments: [true, false]) func anIdleMemberSeldomLists(isWriter: Bool) throws {
         let member = try ArchivingMember()
-        if !isWriter { member.hear(ChangesAnnouncement(index: 1_000, isRestorable: true)) }
+        if !isWriter {
+            member.join([1])
+            var record = try member.record.naming(1, replacesFailed: false)
+            record.state = .working
+            record.report.index = 1_000
+            try member.propose(record)
+        }
         func lists(inMinutes minutes: Int) throws -> Int {
             let before = member.store.callCounts.lists
             for _ in 0..<6 * minutes {

@@ -11,6 +11,7 @@ struct ArchiveTests {
     private func base(_ index: LogIndex) -> BackupName {
         var name = BackupName(cluster: 7, time: Int64(index), revision: Int64(index), timelineID: 1, writer: 1)
         name.index = index
+        name.steadyTime = 1_000 * Int64(index)
         name.revisionTime = Int64(index)
         return name
     }
@@ -27,18 +28,17 @@ struct ArchiveTests {
         Timeline(id: 1, bases: bases.map(base), changes: ranges.map(changes))
     }
 
-    private func view(_ member: MemberID, archived: [MemberID: LogIndex] = [:]) -> BackupView {
+    private func view(_ member: MemberID) -> BackupView {
         var peerInfo = PeerInfo()
         peerInfo.incarnation = 1
         return BackupView(
-            member: member, leader: 3, voters: [1, 2, 3], reachable: [1, 2, 3], peerInfo: peerInfo,
-            archived: archived.mapValues { ChangesAnnouncement(index: $0, isRestorable: true) })
+            member: member, leader: 3, voters: [1, 2, 3], reachable: [1, 2, 3], peerInfo: peerInfo)
     }
 
     @Test func namesCanBeReadBack() {
         var encrypted = base(5)
         encrypted.recipients = 0xAB
-        #expect(encrypted.text == "moonraft-7-19700101T000005Z-r5-1-1-i5-t5-kab.db.age")
+        #expect(encrypted.text == "moonraft-7-19700101T000005Z-r5-1-1-i5-s5000-t5-kab.db.age")
         #expect(BackupName(encrypted.text) == encrypted && ChangesName(changes(3...9).text) == changes(3...9))
         #expect(ChangesName(changes(3...9).text.replacing("i3-", with: "i30-")) == nil)
     }
@@ -60,24 +60,17 @@ struct ArchiveTests {
         options.keep = 1
         options.retentionSeconds = 250
         let names = [100, 200, 300, 400, 500].map(base)
-        let plan = BackupPlan(names.map(\.text), cluster: 7, view: view(1), options: options)
-        #expect(plan.expired(before: base(500), at: 500) == [base(100)])
-        #expect(plan.dispensable(at: 500) == [base(100)])
-        #expect([449, 450, 550].map { plan.expired(before: base(500), at: $0).count } == [0, 1, 2])
+        var plan = BackupPlan(names.map(\.text), cluster: 7, view: view(1), options: options)
+        for (time, count): (Int64, Int) in [(449_999, 0), (450_000, 1), (550_000, 2)] {
+            plan.steadyTime = time
+            #expect(plan.expired(before: base(500)) == Array(names.prefix(count)))
+            #expect(plan.dispensable(at: 500) == Array(names.prefix(count)))
+        }
     }
 
-    @Test func aClockThatIsOrWasBehindExpiresNothing() {
-        var options = BackupOptions()
-        options.keep = 1
-        options.retentionSeconds = 250
-        func expired(times: [Int64]) -> [BackupName] {
-            var names = [1, 2, 3].map(base)
-            for index in names.indices { names[index].time = times[index] }
-            let plan = BackupPlan(names.map(\.text), cluster: 7, view: view(1), options: options)
-            return plan.expired(before: names[2], at: times[2])
-        }
-        #expect(expired(times: [900, 1_000, 5]).isEmpty && expired(times: [900, 5, 1_100]).isEmpty)
-        #expect(expired(times: [99_999, 800, 1_100]).count == 1, "a backup from the future does not stay for good")
+    @Test func aWindowBeginsAfterTheSecondOfItsFirstWrite() {
+        #expect(timeline(bases: [5], 2...10).windows.map(\.start) == [Timeline.Point(time: 6, revision: 5)])
+        #expect([timeline(bases: [5], 2...6), timeline(bases: [5])].map(\.windows[0].hasSeconds) == [true, false])
     }
 
     @Test func aGapIsADefectUnlessItsChangesWereNotDue() {
@@ -146,32 +139,6 @@ struct ArchiveTests {
         uploadedUnchecked.time = 130
         let mountedLate = Timeline(id: 1, bases: [base(10)], changes: [uploadedUnchecked])
         #expect(isLeft(mountedLate) { $0 < 10 ? $0 : $0 + 100 })
-    }
-
-    @Test func aMemberThatLacksEntriesWaitsOnlyIfAnotherCanStillArchiveThem() {
-        func wait(dropped: LogIndex, _ view: BackupView) -> Duration {
-            let log = AppliedLog(
-                entries: [], index: 40, revision: 40, runningHash: 0, times: RevisionTimes(), forkIndex: 0,
-                compactedIndex: dropped)
-            return ShippingTurn.standInTime(after: 30, log, view, options: BackupOptions())
-        }
-        var alone = view(1)
-        alone.reachable = []
-        #expect(wait(dropped: 30, view(1)) == .seconds(7))
-        #expect(wait(dropped: 31, view(1)) == .zero && wait(dropped: 30, alone) == .zero)
-    }
-
-    @Test func theNextMemberStandsInWhileTheFirstArchivesNothing() {
-        var turn = ShippingTurn()
-        let steps: [(second: Int, applied: LogIndex, archived: LogIndex)] = [
-            (0, 10, 10), (1, 20, 10), (2, 30, 20), (5, 40, 20), (6, 50, 20), (7, 60, 20), (8, 70, 60),
-        ]
-        let turns = steps.map {
-            turn.isMine(
-                view(2, archived: [1: $0.archived]), applied: $0.applied, options: BackupOptions(),
-                now: .distantPast + .seconds($0.second))
-        }
-        #expect(turns == [false, false, false, false, true, true, false])
     }
 
     @Test func framesCanBeJoinedAndDamageIsNoticed() throws {

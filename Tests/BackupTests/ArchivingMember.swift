@@ -5,6 +5,7 @@ import MoonraftNode
 import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftThreads
+import MoonraftWire
 import Synchronization
 import Testing
 
@@ -18,8 +19,9 @@ final class ArchivingMember {
         /// A day ahead, so the entries that the node stamps itself are older than those of the test.
         let second = Atomic(secondsSince1970() + 86_400)
         let events = Mutex<[NodeLogEvent]>([])
-        let peer = Mutex<ChangesAnnouncement?>(nil)
-        let clockOffsets = Mutex<[Int64]>([])
+        /// How far the wall clock is ahead.
+        let clockError = Atomic<Int64>(0)
+        let peers = Mutex<(voters: [MemberID], reachable: Set<MemberID>)>(([], []))
         let response = Mutex<Result<AppliedProposal, NodeError>?>(nil)
 
         func deliver(_ responses: [PendingResponse]) {
@@ -32,15 +34,16 @@ final class ArchivingMember {
 
         var clock: ArchiveClock {
             let time: @Sendable () -> Duration = { .seconds(self.second.load(ordering: .relaxed)) }
-            return ArchiveClock(now: { Instant.distantPast + time() }, wallTime: time)
+            return ArchiveClock(
+                now: { Instant.distantPast + time() },
+                wallTime: { time() + .seconds(self.clockError.load(ordering: .relaxed)) })
         }
 
         func view(of node: Node) -> BackupView {
-            let archived: [MemberID: ChangesAnnouncement] = peer.withLock { $0.map { [1: $0] } } ?? [:]
+            let (voters, reachable) = peers.withLock { $0 }
             return BackupView(
-                member: node.memberID, leader: node.memberID, voters: [node.memberID] + archived.keys,
-                reachable: Set(archived.keys), peerInfo: node.peerInfo, archived: archived,
-                clockOffsets: clockOffsets.withLock { $0 })
+                member: node.memberID, leader: voters.first ?? node.memberID, voters: [node.memberID] + voters,
+                reachable: reachable, peerInfo: node.peerInfo)
         }
     }
 
@@ -94,10 +97,11 @@ final class ArchivingMember {
             options: nodeOptions, report: { event in world.events.withLock { $0.append(event) } },
             fatal: { fatalError($0) })
         node.start(sinks: [world])
-        let context = ArchiveContext(options, store: store, node: node, shared: SharedBackups(), clock: world.clock) {
+        let context = ArchiveContext(options, store: store, node: node, clock: world.clock) {
             world.view(of: node)
         }
-        parts = (context, ChangeShipper(context) {}, BaseBackups(context))
+        let changes = ChangeShipper(context, wakeBases: {}, propose: { [unowned self] in _ = try? apply($0) })
+        parts = (context, changes, BaseBackups(context))
         try #require(node.waitUntilReady(seconds: 60) && node.waitUntilPublished(seconds: 60))
     }
 
@@ -192,11 +196,25 @@ final class ArchivingMember {
 
     func pass(seconds: Int64) { surroundings.second.add(seconds, ordering: .relaxed) }
 
-    /// Sets how far a member of a better rank has archived; nil if there is no such member.
-    func hear(_ announcement: ChangesAnnouncement?) { surroundings.peer.withLock { $0 = announcement } }
+    func setClock(ahead seconds: Int64) { surroundings.clockError.store(seconds, ordering: .relaxed) }
 
-    /// Sets how many seconds the clocks of other members are ahead.
-    func measure(clockOffsets: [Int64]) { surroundings.clockOffsets.withLock { $0 = clockOffsets } }
+    /// Adds voters to this member's view. The first one leads, and the test acts for them.
+    func join(_ voters: [MemberID], reachable: Bool = true) {
+        surroundings.peers.withLock { $0 = (voters, reachable ? Set(voters) : []) }
+    }
+
+    var record: WriterRecord {
+        get throws { try #require(try running().context.record) }
+    }
+
+    func propose(_ record: WriterRecord) throws {
+        try apply(Command.record(replacing: running().context.storedRecord, with: record.proto.encoded))
+    }
+
+    /// Does what the leader does; by default it names this member.
+    func nameWriter(_ member: MemberID? = nil) throws {
+        try propose(record.naming(member ?? node.memberID, replacesFailed: false))
+    }
 
     // MARK: Observing
 

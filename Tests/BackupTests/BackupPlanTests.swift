@@ -5,7 +5,7 @@ import Testing
 @testable import MoonraftBackup
 @testable import MoonraftReplica
 
-/// Who makes a scheduled backup, when, and what is deleted.
+/// When a base backup is due, and what is deleted.
 struct BackupPlanTests {
     private let hour: Int64 = 3600
     private let now: Int64 = 1_800_000_000
@@ -16,77 +16,29 @@ struct BackupPlanTests {
     private func name(
         _ age: Int64, revision: Int64? = nil, cluster: UInt64 = 7, timelineID: UInt32 = 0xA1, writer: UInt32 = 0xA1
     ) -> BackupName {
-        BackupName(
+        var name = BackupName(
             cluster: cluster, time: now - age, revision: revision ?? 1_000_000 - age, timelineID: timelineID,
             writer: writer)
-    }
-
-    /// What member `member` of three knows, if each has the data directory 0xA0 + its id.
-    private func view(
-        _ member: MemberID = 1, leader: MemberID = 3, reachable: Set<MemberID> = [1, 2, 3],
-        reported: [BackupAnnouncement] = []
-    ) -> BackupView {
-        var peerInfo = PeerInfo()
-        peerInfo.incarnation = 0xA0 + member.rawValue
-        for other in 1...3 as ClosedRange<MemberID> where other != member {
-            peerInfo.incarnations.add(other, 0xA0 + other.rawValue)
-        }
-        return BackupView(
-            member: member, leader: leader, voters: [1, 2, 3], reachable: reachable, peerInfo: peerInfo,
-            reported: reported)
+        name.steadyTime = 1_000 * (1_000_000 - age)
+        return name
     }
 
     private func plan(
         _ names: [BackupName], keep: Int = 3, everyMember: Bool = false, known: Set<UInt32> = [],
-        extra: [String] = [], _ view: BackupView? = nil
+        reported: UInt32? = nil, extra: [String] = []
     ) -> BackupPlan {
+        var peerInfo = PeerInfo()
+        peerInfo.incarnation = 0xA1
+        for other in 2...3 as ClosedRange<MemberID> { peerInfo.incarnations.add(other, 0xA0 + other.rawValue) }
         var options = BackupOptions()
         options.keep = keep
         options.everyMember = everyMember
+        let view = BackupView(member: 1, leader: 3, voters: [1, 2, 3], reachable: [2, 3], peerInfo: peerInfo)
         return BackupPlan(
-            names.map(\.text) + extra, cluster: 7, view: view ?? self.view(), known: known, options: options)
+            names.map(\.text) + extra, cluster: 7, view: view, known: known, reported: reported, options: options)
     }
 
-    private func secondsLeft(_ ages: [Int64]) -> Int64? {
-        plan(ages.map { name($0) }).secondsLeft(at: now, since: now - hour)
-    }
-
-    // MARK: Who
-
-    @Test func theVoterAfterTheLeaderComesFirstAndTheLeaderLast() {
-        for leader in 1...3 as ClosedRange<UInt64> {
-            let places = (0...2).map { view(MemberID((leader + $0) % 3 + 1), leader: MemberID(leader)).place }
-            #expect(places == [0, 1, 2])
-        }
-    }
-
-    @Test func membersThatAreAwayAreSkipped() {
-        #expect(view(3, leader: 1, reachable: [1]).place == 0)
-        #expect(view(1, leader: 1, reachable: [3]).place == 1)
-        #expect(view(1, leader: 1, reachable: []).place == 0)
-    }
-
-    @Test func nobodyDoesItWithoutALeaderAndNoLearnerEver() {
-        #expect(view(leader: 0).place == nil)
-        var learner = view()
-        learner.voters = [2, 3]
-        #expect(learner.place == nil)
-        #expect(plan([], learner).secondsLeft(at: now, since: 0) == nil)
-        #expect(plan([], everyMember: true, learner).secondsLeft(at: now, since: 0) == 0)
-    }
-
-    @Test func theNextMemberTakesOverWhenNoBackupAppears() {
-        func left(_ member: MemberID, overdue: Int64, since: Int64 = 0) -> Int64? {
-            let reported = BackupAnnouncement(time: now - hour - overdue, timelineID: own)
-            return plan([], view(member, reported: [reported])).secondsLeft(at: now, since: since)
-        }
-        #expect(left(1, overdue: 0) == 0)
-        #expect(left(2, overdue: 0) == 600)
-        #expect(left(2, overdue: 600) == 0)
-        #expect(left(3, overdue: 600) == 600)
-        // After an outage of the whole cluster, the first one gets its chance again.
-        #expect(left(2, overdue: 50 * hour, since: now) == 600)
-    }
+    private func secondsLeft(_ ages: [Int64]) -> Int64 { plan(ages.map { name($0) }).secondsLeft(at: now) }
 
     // MARK: When
 
@@ -97,25 +49,10 @@ struct BackupPlanTests {
         #expect(secondsLeft([hour]) == 0)
     }
 
-    @Test func aBackupInAnotherMembersDirectoryCounts() {
-        let reported = view(reported: [BackupAnnouncement(time: now - 600, timelineID: own)])
-        #expect(plan([name(9000)], reported).secondsLeft(at: now, since: 0) == hour - 600)
-        #expect(plan([name(9000)], everyMember: true, reported).secondsLeft(at: now, since: 0) == 0)
-    }
-
     @Test func aFileFromTheFutureDoesNotStopTheBackups() {
         #expect(secondsLeft([-100 * hour, 2 * hour]) == 0)
         // The clocks of two members may differ a little.
         #expect(secondsLeft([-5]) == hour)
-    }
-
-    @Test func aMemberWhoseClockIsAheadDoesNotStopTheBackupsEither() {
-        let shared = SharedBackups()
-        shared.received(["\(now + 100 * hour) a1"], from: 2, at: now)
-        shared.received(["\(now + 100 * hour) a1"], from: 2, at: now + 50)
-        #expect(shared.news == [BackupAnnouncement(time: now, timelineID: own)])
-        shared.received(["nonsense"], from: 2, at: now)
-        #expect(shared.news.isEmpty)
     }
 
     // MARK: What goes
@@ -134,7 +71,7 @@ struct BackupPlanTests {
         #expect(plan.surplus(after: made[0]) == [made[4], made[3]])
         #expect(Set(plan.foreignBackups) == Set(old))
         // They also do not count as the newest backup of the new data.
-        #expect(self.plan([name(60, timelineID: 0xEE, writer: 0xEE)]).secondsLeft(at: now, since: now) == 0)
+        #expect(self.plan([name(60, timelineID: 0xEE, writer: 0xEE)]).secondsLeft(at: now) == 0)
     }
 
     @Test func aLowerRevisionNeverPushesOutAHigherOne() {
@@ -146,25 +83,24 @@ struct BackupPlanTests {
     @Test func theBackupsOfATimelineThatHasEndedStay() {
         // All members run on older copies of their disks, so their data directories are known.
         let old = (1...5).map { name($0 * hour, revision: 500 - $0, timelineID: 0x70) }
-        #expect(plan(old).name(cluster: 7, at: now, revision: 499).timelineID == 0x70)
+        #expect(plan(old).name(cluster: 7, at: now).timelineID == 0x70)
         let ended = plan(old, known: [0x70, 0x71])
-        #expect(ended.name(cluster: 7, at: now, revision: 498).timelineID == 0x71)
+        #expect(ended.name(cluster: 7, at: now).timelineID == 0x71)
         #expect(Set(ended.foreignBackups) == Set(old) && ended.dispensable(at: now).isEmpty)
 
         // The old files also stay when the new data has passed their revisions, and after a restart.
         let made = (0...3).map { name($0, revision: 900 - $0, timelineID: 0x71) }
-        let after = plan(old + made, view(reported: [BackupAnnouncement(time: now, timelineID: 0x70)]))
+        let after = plan(old + made, reported: 0x70)
         #expect(after.surplus(after: made[0]) == [made[3]])
-        #expect(after.name(cluster: 7, at: now, revision: 901).timelineID == 0x71)
+        #expect(after.name(cluster: 7, at: now).timelineID == 0x71)
         #expect(Set(after.foreignBackups) == Set(old))
     }
 
-    @Test func filesFromTheFutureGoBeforeThoseWithATrueTime() {
-        let future = (1...4).map { name(-$0 * 1000 * hour, revision: 5) }
-        let good = (1...4).map { name($0 * hour, revision: 5) }
-        let made = name(0, revision: 5)
-        let gone = plan(future + good + [made], keep: 4).surplus(after: made)
-        #expect(gone == future + [good[3]])
+    @Test func theWallClockDoesNotOrderTheBackupsOfAnIdleCluster() {
+        var names = (0...3).map { name($0, revision: 5) }
+        names[3].time += 1_000 * hour
+        names[1].time -= 1_000 * hour
+        #expect(plan(names).surplus(after: names[0]) == [names[3]])
     }
 
     @Test func backupsOfARemovedMemberAreStillRotated() {
@@ -173,10 +109,9 @@ struct BackupPlanTests {
         let made = name(0, timelineID: 0xB9)
         #expect(plan(left + [made]).surplus(after: made) == [left[2]])
         // Before that, this member remembers the timeline, or hears of it.
-        let reported = view(reported: [BackupAnnouncement(time: now, timelineID: 0xB9)])
-        for plan in [plan(left, known: [0xB9]), plan(left, reported)] {
+        for plan in [plan(left, known: [0xB9]), plan(left, reported: 0xB9)] {
             #expect(plan.foreignBackups.isEmpty)
-            #expect(plan.name(cluster: 7, at: now, revision: 2_000_000).timelineID == 0xB9)
+            #expect(plan.name(cluster: 7, at: now).timelineID == 0xB9)
         }
     }
 
@@ -188,13 +123,13 @@ struct BackupPlanTests {
     @Test func otherFilesAreNeitherCountedNorDeleted() {
         let others = [
             name(9, cluster: 8).text, name(9).text + ".part", "saved-20270115T080000Z.db", "notes.txt",
-            "moonraft-7-20271315T080000Z-r5-a1-a1.db", "moonraft-7-20270115T080000Z-r+5-a1-a1.db",
+            "moonraft-7-20271315T080000Z-r5-a1-a1-i7-s9.db", "moonraft-7-20270115T080000Z-r+5-a1-a1-i7-s9.db",
         ]
         #expect(plan([name(0), name(5)], keep: 1, extra: others).surplus(after: name(0)) == [name(5)])
     }
 
     @Test func aNameCanBeReadBack() {
-        let text = "moonraft-cdf818194e3a8c32-20270115T080000Z-r1234-8e9e05c5-2164694d.db"
+        let text = "moonraft-cdf818194e3a8c32-20270115T080000Z-r1234-8e9e05c5-2164694d-i7-s9.db"
         #expect(BackupName(text)?.time == now)
         #expect(BackupName(text)?.text == text)
     }

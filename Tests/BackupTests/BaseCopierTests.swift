@@ -2,12 +2,19 @@ import MoonraftBase
 import MoonraftCryptography
 import MoonraftDisk
 import MoonraftNode
+import MoonraftStateMachine
 import MoonraftStorage
+import MoonraftThreads
+import Synchronization
 import Testing
 
 @testable import MoonraftBackup
 
 @Suite struct BaseCopierTests {
+    private final class Flag: Sendable {
+        let value = Atomic(false)
+    }
+
     private let directory: ScratchDirectory
     private let backend: Backend
 
@@ -36,6 +43,26 @@ import Testing
             _ = backend.enforceReadLimits(now: .distantPast + .seconds(3_600))
         }
         #expect((result == nil) == canHang)
+    }
+
+    @Test func theNameOfABackupOfABusyClusterStatesExactlyWhatItHolds() throws {
+        let member = try ArchivingMember { $0.nodeOptions.replica.backendInterval = .milliseconds(1) }
+        let (node, isOver) = (try member.node, Flag())
+        let writer = OwnedThread(name: "writer") {
+            while !isOver.value.load(ordering: .relaxed) {
+                ReplicaCalls(node: node).propose(Command.encode(kind: .put, body: [10, 1, 65]))
+            }
+        }
+        defer {
+            isOver.value.store(true, ordering: .relaxed)
+            _ = writer.join(until: { false })
+        }
+        for _ in 0..<5 {
+            try member.backUp()
+            let name = try #require(member.store.bases.last)
+            let state = try ReplayedState(name.text, in: member.store, member.store.reader().options)
+            #expect(state.revision == name.revision && state.baseIndex == name.index)
+        }
     }
 
     @Test func aLineThatIsTooSlowForTheWritesGetsTheNextCopyFromTheDisk() throws {

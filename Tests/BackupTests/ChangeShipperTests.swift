@@ -67,10 +67,9 @@ struct ChangeShipperTests {
         try member.backUp()
         member.options.recipients = []
         try member.restart()
-        let before = Set(member.store.objects.keys)
         try member.archive("secret")
-        try member.backUpIfDue()
-        #expect(Set(member.store.objects.keys) == before)
+        try member.backUp()
+        #expect(try member.store.bases.count == 1 && member.store.changes.isEmpty && member.statistics.isFailing)
     }
 
     // MARK: Gaps
@@ -144,10 +143,10 @@ struct ChangeShipperTests {
     @Test(arguments: [0, 1]) func theLastMemberWarnsOnlyAboutEntriesThatNoOtherHasArchived(unarchived: Int) throws {
         let member = try ArchivingMember { $0.store.outage = "unreachable" }
         try member.put("last")
-        member.hear(ChangesAnnouncement(index: try member.appliedIndex - UInt64(unarchived), isRestorable: true))
-        try member.ship()
-        member.hear(nil)
-        try member.ship()
+        member.join([1], reachable: false)
+        var record = try member.record.naming(1, replacesFailed: false)
+        record.report = ArchiveReport(index: try member.appliedIndex - UInt64(unarchived), isRestorable: true)
+        try member.propose(record)
         member.stop()
         #expect(member.warnings(with: stopWarning).count == unarchived)
     }

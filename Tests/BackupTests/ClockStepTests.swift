@@ -13,9 +13,7 @@ struct ClockStepTests {
     private func archive(error: Int64, wrongKeys: Set<String> = ["wrong"]) throws -> (
         ArchivingMember, Int64
     ) {
-        let member = try ArchivingMember()
-        try member.ship()
-        try member.backUpIfDue()
+        let member = try ArchivingMember.withBase()
         let second = member.second + 19
         for key in ["before", "wrong", "after", "last"] {
             member.pass(seconds: 9)
@@ -39,13 +37,20 @@ struct ClockStepTests {
         #expect(try member.store.timelineIDs().count == 1)
     }
 
+    @Test(arguments: [600, -600] as [Int64]) func aTimeThatAWrongClockHasShownAsksForARevision(error: Int64) throws {
+        let (member, second) = try archive(error: error)
+        for time in [second + error, second + 10] {
+            #expect(member.store.failure(at: .time(time)).hasSuffix("name a revision with --to"))
+        }
+    }
+
     @Test func aClockThatIsAheadUntilTheEndHidesNoWrites() throws {
         let (member, second) = try archive(error: 600, wrongKeys: ["wrong", "after", "last"])
         var options = member.store.reader().options
         options.wallClock = { second + 100 }
         let reader = ArchiveReader(member.store, options)
         let error = #expect(throws: ArchiveError.self) { try reader.restore(to: .time(second + 15)) { _ in } }
-        #expect(error?.description.contains("r2 or r4") == true)
+        #expect(error?.description.hasSuffix("name a revision with --to") == true)
         try reader.restore(to: .time(second - 5)) { #expect($0.revision == 2) }
     }
 

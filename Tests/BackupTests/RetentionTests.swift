@@ -1,3 +1,4 @@
+import MoonraftStateMachine
 import Testing
 
 @testable import MoonraftBackup
@@ -44,7 +45,7 @@ struct RetentionTests {
         #expect(member.store.callCounts.reads == reads)
     }
 
-    @Test func anEncryptedBackupOfRelease06GetsASuccessorWithAChecksum() throws {
+    @Test func anEncryptedBackupWithoutItsChecksumGetsASuccessor() throws {
         let member = try member(backups: 1, isEncrypted: true)
         try member.store.remove(#require(member.store.bases[0].checksumObject))
         try member.restart()
@@ -150,28 +151,40 @@ struct RetentionTests {
 
     // MARK: Expiry
 
-    @Test(arguments: zip([[-86_400, -86_400], [-86_400], [-86_400, 0]] as [[Int64]], [4, 4, 2]))
-    func aClockThatIsAheadOfTheOthersDeletesNothingEarly(offsets: [Int64], remaining: Int) throws {
-        let member = try member(backups: 3, retentionHours: 10)
-        member.pass(seconds: 86_400)
-        member.measure(clockOffsets: offsets)
-        try member.backUpIfDue()
-        #expect(member.store.bases.count == remaining)
+    @Test(arguments: [86_400, -86_400, 300_000_000] as [Int64], [0, 10] as [Int64])
+    func aWrongClockDeletesNothingEarly(error: Int64, retentionHours: Int64) throws {
+        let member = try member(backups: 2, retentionHours: retentionHours)
+        let old = member.store.bases
+        for step in [error, 2 * error, 0] {
+            member.setClock(ahead: step)
+            try member.restart()
+            try member.archive("key")
+            try member.backUpIfDue()
+        }
+        #expect(member.store.bases.count > 2 && Set(old).isSubset(of: member.store.bases))
+        try member.backUp(times: 12)
+        #expect(Set(old).isDisjoint(with: member.store.bases), "they still expire")
     }
 
-    @Test func aLoweredRetentionAppliesWithTheNextBackup() throws {
+    @Test func aLoweredRetentionAppliesWithTheNextBackupAndIsLogged() throws {
         let member = try member(backups: 7, retentionHours: 72)
         member.options.retentionSeconds = 2 * 3_600
         try member.restart()
+        try member.backUpIfDue()
         try member.backUp()
-        #expect(member.store.bases.count == 3)
+        #expect(member.store.bases.count == 3 && member.warnings(with: "has shortened its retention").count == 1)
     }
 
-    @Test func aJumpOfTheOnlyClockDeletesFewBackupsEachTime() throws {
-        let member = try member(backups: 7, retentionHours: 10)
-        member.pass(seconds: 86_400)
-        try member.backUp(times: 2)
-        #expect(member.store.bases.count == 9 - 2 * Retention.maxExpiredAtOnce)
+    @Test func theLogTellsTheAgeOfBackupsAfterARestart() throws {
+        let member = try member(backups: 3, retentionHours: 10)
+        try member.put("key")
+        member.pass(seconds: 11 * 3_600)
+        var entry = Command.encode(kind: .put, body: [10, 1, 65])
+        Command.stamp(&entry, second: member.second, elapsed: 11 * 3_600)
+        try member.apply(entry)
+        try member.restart()
+        try member.backUpIfDue()
+        #expect(member.store.bases.count == 2)
     }
 
     @Test func backupsExpireWhileUploadsFailButTheLastOnesStay() throws {
@@ -182,7 +195,7 @@ struct RetentionTests {
             try member.backUpIfDue()
             return member.store.bases.count
         }
-        #expect(counts == [5, 3, 3, 2, 2])
+        #expect(counts == [5, 2, 2, 2, 2])
     }
 
     @Test func aLockedBackupStopsNoOtherDeletionAndIsNoFailure() throws {
@@ -205,9 +218,10 @@ struct RetentionTests {
             copy.writer &+= 1
             member.store.objects[copy.text] = []
         }
-        member.store.quirks.locked = ""
-        try member.backUp()
-        #expect(try member.store.callCounts.removals == Retention.maxRefusedChanges && member.statistics.failures == 0)
+        member.store.quirks.locked = ChangesName.prefix
+        try member.backUp(times: 3)
+        #expect(
+            try member.store.callCounts.removals == 1 + Retention.maxRefusedChanges && member.statistics.failures == 0)
     }
 
     @Test func aBackupThatOneListLeavesOutKeepsItsChanges() throws {
@@ -223,7 +237,8 @@ struct RetentionTests {
     @Test(arguments: [0, 1]) func aBackupIsDeletedEarlyOnlyIfThatMakesEnoughRoom(excess: Int) throws {
         let member = try member(backups: 2)
         let old = member.store.bases
-        member.store.quirks.maxBytes = try Int(member.store.size(of: old[1].text)) - excess
+        member.store.quirks.maxBytes = try member.store.usedBytes - Int(member.store.size(of: old[0].text)) - excess
+        for name in member.store.changes { member.store.quirks.maxBytes -= try Int(member.store.size(of: name.text)) }
         try member.backUp()
         #expect(member.warnings(with: "deleted early").count == 1 - excess && member.store.bases[0] == old[1 - excess])
     }

@@ -21,13 +21,14 @@ import Testing
             peerInfo: node.peerInfo)
     }
 
-    private func thread(_ node: Node, into name: String, shared: SharedBackups = SharedBackups()) -> Archiver {
+    private func thread(_ node: Node, into name: String) -> Archiver {
         var options = BackupOptions()
         options.changeInterval = .zero
         options.keep = 2
+        options.retentionSeconds = 1
         let view = self.view(of: node)
         return Archiver(
-            options, store: DirectoryStore(location: directory.path + "/" + name), node: node, shared: shared
+            options, store: DirectoryStore(location: directory.path + "/" + name), node: node
         ) { view }
     }
 
@@ -39,36 +40,33 @@ import Testing
             for key in ["a", "b", "c", "d"] { try observed.put(key) }
             let own = view(of: node).writer
             func name(_ revision: Int64, time: Int64 = 1000, by writer: UInt32, cluster: UInt64? = nil) -> String {
-                BackupName(
+                var name = BackupName(
                     cluster: cluster ?? node.clusterID, time: time, revision: revision, timelineID: writer,
-                    writer: writer
-                ).text
+                    writer: writer)
+                name.index = 1
+                name.steadyTime = revision == 3 ? 10_000 : 0
+                return name.text
             }
             let other = own ^ 0x100
-            let going = [name(1, by: own), name(2, by: own), name(4, by: own) + ".part"]
+            let going = [name(1, by: own), name(4, by: own) + ".part"]
             let staying = [
-                name(3, by: own), name(90, by: other), name(80, time: 2000, by: other), name(4, by: other) + ".part",
+                name(2, by: own), name(3, by: own), name(90, by: other), name(80, time: 2000, by: other),
+                name(4, by: other) + ".part",
                 name(4, by: own, cluster: 1) + ".part", "notes.part",
             ]
             for file in going + staying { try directory.write("backups/" + file) }
 
-            let shared = SharedBackups()
-            let reported = Noted<[String]>()
-            shared.send { reported.add($0) }
-            let thread = self.thread(node, into: "backups", shared: shared)
+            let thread = self.thread(node, into: "backups")
             thread.start()
             defer { thread.stop() }
             try waitFor {
                 observed.logEvents.all.count { $0.topic.kind == .backup } == 2 || thread.statistics.failures > 0
             }
 
-            let files = try directory.list("backups")
+            let files = try directory.list("backups").filter { SettingsName($0) == nil }
             let made = try #require(files.filter { !staying.contains($0) }.first.flatMap { BackupName($0) })
             #expect(Set(files) == Set(staying + [made.text]))
-            #expect((made.revision, made.timelineID, made.writer) == (5, own, own) && made.index != nil)
-            // It tells the others what is in the directory before the backup, and again after it.
-            let announced = [1000, made.time].map { "\($0) \(String(own, radix: 16))" }
-            #expect(Set(reported.all.compactMap(\.first)) == Set(announced) && reported.all.last?.first == announced[1])
+            #expect((made.revision, made.timelineID, made.writer) == (5, own, own) && made.index > 1)
 
             let path = directory.path + "/backups/" + made.text
             let file = try BackupFile(path)
@@ -79,7 +77,7 @@ import Testing
             #expect(counted.lastTime == made.time && counted.lastBytes == report.totalBytes)
             #expect(counted.successes == 1 && counted.failures == 0 && counted.lastDuration > .zero)
             let saved = NodeLogEvent.backupSaved(
-                file: path, revision: 5, bytes: report.totalBytes, took: counted.lastDuration, removed: 2)
+                file: path, revision: 5, bytes: report.totalBytes, took: counted.lastDuration, removed: 1)
             let others = NodeLogEvent.backupsOfOtherData(
                 directory: directory.path + "/backups", count: 2, newest: name(90, by: other))
             #expect(observed.logEvents.all.filter { $0.topic.kind == .backup } == [saved, others])
@@ -112,12 +110,11 @@ import Testing
 
     // MARK: The plan
 
-    /// The plan of the second member in line, whose data directory is 0xA1.
-    private func plan(_ names: [BackupName], interval: Int64 = 3600, keep: Int = 24) -> BackupPlan {
+    /// The plan of a member whose data directory is 0xA1.
+    private func plan(_ names: [BackupName], keep: Int = 24) -> BackupPlan {
         var peerInfo = PeerInfo()
         peerInfo.incarnation = 0x7777_7777_0000_00A1
         var options = BackupOptions()
-        options.intervalSeconds = interval
         options.keep = keep
         let view = BackupView(member: 3, leader: 1, voters: [3, 1, 2], reachable: [1, 2], peerInfo: peerInfo)
         return BackupPlan(names.map(\.text), cluster: 7, view: view, options: options)
@@ -127,19 +124,10 @@ import Testing
         BackupName(cluster: 7, time: time, revision: revision, timelineID: timelineID, writer: 0xA1)
     }
 
-    @Test func aMemberWaitsOneIntervalForAnotherButTenSecondsToTenMinutes() {
-        let waits = [9, 10, 11, 599, 600, 601].map { plan([], interval: $0).secondsLeft(at: 5000, since: 5000) }
-        #expect(waits == [10, 10, 11, 599, 600, 600])
-        #expect(plan([]).secondsLeft(at: 5000, since: 9000) == 600, "the clock was set back")
-    }
-
     @Test func clocksMayDifferByAMinute() {
         let near = backup(at: 5060)
         let far = backup(at: 5061)
         #expect(plan([backup(at: 10), near, far]).newest(at: 5000) == near)
-        let old = backup(at: 10)
-        let made = backup(at: 5000)
-        #expect(plan([old, made, near, far], keep: 1).surplus(after: made) == [far, old, near])
     }
 
     @Test func theNewBackupStaysWhateverIsToBeKept() {
@@ -149,33 +137,8 @@ import Testing
     }
 
     @Test func membersWithSeveralTimelinesAgreeOnTheLowest() {
-        #expect(plan([]).name(cluster: 7, at: 9, revision: 5) == backup(at: 9))
+        #expect(plan([]).name(cluster: 7, at: 9) == backup(at: 9, revision: 0))
         let names = [backup(at: 1, timelineID: 0x50), backup(at: 2, timelineID: 0x30), backup(at: 3, timelineID: 0x70)]
-        #expect(plan(names).name(cluster: 7, at: 9, revision: 5) == backup(at: 9, timelineID: 0x30))
-    }
-
-    // MARK: News
-
-    @Test func othersAreNotifiedOnlyWhenTheNewestBackupChanges() {
-        let shared = SharedBackups()
-        let reported = Noted<[String]>()
-        shared.send { reported.add($0) }
-        let first = BackupAnnouncement(time: 10, timelineID: 0xAB)
-        let second = BackupAnnouncement(time: 20, timelineID: 0xAB)
-        for news in [nil, first, first, second, nil, nil] { shared.report(news) }
-        #expect(reported.all == [["10 ab"], ["20 ab"], []])
-    }
-
-    @Test func newsLastsUntilItsMemberReplacesItOrLeaves() {
-        let shared = SharedBackups()
-        for member in 1...3 as ClosedRange<MemberID> { shared.received(["\(member) f"], from: member, at: 100) }
-        shared.received(["50 f"], from: 1, at: 100)
-        shared.keep([1, 2])
-        #expect(shared.news.map(\.time).sorted() == [2, 50] && shared.news.map(\.timelineID) == [15, 15])
-        for lines in [[], ["0 f"], ["5"], ["5 f f"], ["5 g"]] {
-            shared.received(["2 f"], from: 2, at: 100)
-            shared.received(lines, from: 2, at: 100)
-            #expect(shared.news.map(\.time) == [50], "\(lines)")
-        }
+        #expect(plan(names).name(cluster: 7, at: 9) == backup(at: 9, revision: 0, timelineID: 0x30))
     }
 }

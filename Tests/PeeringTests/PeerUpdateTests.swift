@@ -133,9 +133,6 @@ private final class PatientPeer {
             one.transport.setRates(["r"])
             expected.rates = ["r"]
             try reported()
-            one.transport.setBackups(["b"])
-            expected.backups = ["b"]
-            try reported()
             one.transport.setPlugins(["p"])
             expected.plugins = ["p"]
             try reported()

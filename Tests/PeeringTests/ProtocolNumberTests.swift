@@ -92,7 +92,6 @@ import Testing
             clusterToken: "i", plugins: ["t"])
         sender.feeds = ["u"]
         sender.rates = ["v"]
-        sender.backups = ["w"]
         sender.run = 15
         sender.peerInfo.incarnation = 14
         sender.peerInfo.isWaiting = true
@@ -113,7 +112,7 @@ import Testing
         let fields: [[UInt8]] = [
             Array("MRPEER".utf8), [2, 0], number(1, 2), number(2, 2), number(3, 3), number(4, 4), text(5), text(6),
             text(7), text(9), number(12, 10), text(13), number(14, 14), number(15, 15), number(16, 1),
-            tag(17, 2), [4], entry, number(18, 36), number(19, 19), text(20), text(21), text(22), text(23),
+            tag(17, 2), [4], entry, number(18, 36), number(19, 19), text(20), text(21), text(22),
             number(37, 35),
         ]
         let bytes = fields.flatMap { $0 }
@@ -128,7 +127,7 @@ import Testing
 
     @Test func theListsOfAHelloHaveExactLimits() {
         let lists: [(WritableKeyPath<PeerIdentity, [String]>, Int)] = [
-            (\.peerURLs, 64), (\.plugins, 1024), (\.feeds, 1024), (\.rates, 1024), (\.backups, 1024),
+            (\.peerURLs, 64), (\.plugins, 1024), (\.feeds, 1024), (\.rates, 1024),
         ]
         for (list, limit) in lists {
             for count in [limit, limit + 1] {

@@ -26,9 +26,9 @@ import Testing
         }
     }
 
-    private func candidates(at second: Int64, _ cluster: Cluster) throws -> [Int64] {
+    private func revision(at second: Int64, _ cluster: Cluster) throws -> Int64? {
         let machine = try cluster.replica(1).machine
-        return machine.times.points(at: second, current: machine.store.currentRevision).map(\.revision)
+        return try machine.times.point(at: second, current: machine.store.currentRevision)?.revision
     }
 
     @Test func aClockThatJumpsNeitherShortensNorStopsCompaction() throws {
@@ -60,7 +60,7 @@ import Testing
         cluster.clockErrors[1] = 0
         try cluster.pass(ticks: 50)
         #expect(try cluster.replica(1).machine.appliedIndex == index + 1)
-        #expect(try candidates(at: cluster.trueSecond, cluster) == [4])
+        #expect(try revision(at: cluster.trueSecond, cluster) == 4)
     }
 
     @Test func aNewLeaderWhoseClockIsBehindIsNoticedAfterAPause() throws {
@@ -71,6 +71,6 @@ import Testing
         let beforeTheWrite = cluster.trueSecond
         try cluster.elect(2)
         try write(seconds: 1, cluster, by: 2)
-        #expect(try candidates(at: beforeTheWrite, cluster) == [2, 3])
+        #expect(throws: AmbiguousTime.self) { try revision(at: beforeTheWrite, cluster) }
     }
 }

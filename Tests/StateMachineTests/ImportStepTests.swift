@@ -62,14 +62,14 @@ import Testing
     }
 
     /// An undo to a time before the migration took the empty store for the state of that time.
-    @Test func theImportedRevisionsHaveNoTimes() {
+    @Test func theImportedRevisionsHaveNoTimes() throws {
         var entry = Command.clusterVersion("3.6.0")
         Command.stamp(&entry, second: 1_000)
         _ = machine.apply(entry)
         step(.begin)
         step(.records, 3, [record()])
         #expect(step(.finish) { $0.revision = 4 }.error == nil)
-        #expect(machine.state.times.points(at: 500, current: 4).isEmpty && machine.state.times.seconds(of: 4) == nil)
+        #expect(try machine.state.times.point(at: 500, current: 4) == nil && machine.state.times.seconds(of: 4) == nil)
     }
 
     @Test func theResponseSaysWhereTheMigrationStandsAlsoAfterARestart() throws {

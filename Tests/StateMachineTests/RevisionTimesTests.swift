@@ -55,8 +55,7 @@ import Testing
 
 extension RevisionTimes {
     fileprivate func onlyPoint(at second: Int64, current: Int64) -> PointInTime? {
-        let points = points(at: second, current: current)
-        #expect(points.count <= 1)
-        return points.first
+        do { return try point(at: second, current: current) } catch { Issue.record("\(second) is ambiguous") }
+        return nil
     }
 }

@@ -25,52 +25,52 @@ import Testing
             }
         }
 
-        func candidates(at time: Int64) -> [Int64] {
-            times.points(at: Self.start + time, current: current).map(\.revision)
-        }
+        /// Nil if the time is rejected.
+        func revision(at time: Int64) -> Int64? { try? times.point(at: Self.start + time, current: current)?.revision }
 
         func truth(at time: Int64) -> Int64 { Int64(writes.count { $0 < time }) + 1 }
 
         var probes: [Int64] { Array(stride(from: 5, through: now + 10, by: 10)) }
 
-        /// The times that lead neither to the right revision nor to several.
-        var misleadingTimes: [Int64] {
-            probes.filter { candidates(at: $0).count < 2 && candidates(at: $0) != [truth(at: $0)] }
-        }
+        /// The times that are not rejected, and lead to a wrong revision.
+        var misleadingTimes: [Int64] { probes.filter { revision(at: $0) ?? truth(at: $0) != truth(at: $0) } }
     }
 
     private static let errors: [Int64] = [3, -3, 45, -45, 600, -600, 300_000_000, -1_700_000_000]
 
-    @Test(arguments: errors, [1, 8]) func theRightRevisionIsAlwaysACandidate(error: Int64, wrongWrites: Int) {
+    @Test(arguments: errors, [1, 8]) func aCorrectedErrorMisleadsNoTimeAndLeavesTheOthers(
+        error: Int64, wrongWrites: Int
+    ) {
         var history = History()
         history.write(10)
         history.write(wrongWrites, error: error)
-        history.write(10)
-        #expect(history.probes.filter { !history.candidates(at: $0).contains(history.truth(at: $0)) } == [])
-        #expect(history.candidates(at: 25) == [3] && history.candidates(at: history.now) == [history.current - 1])
+        history.write(20)
+        #expect(history.misleadingTimes == [])
+        #expect(history.revision(at: 25) == 3 && history.revision(at: history.now) == history.current - 1)
     }
 
-    @Test(arguments: [600, -600] as [Int64]) func aRestartThatCorrectsTheClockLeavesTheRightCandidate(error: Int64) {
+    @Test(arguments: [600, -600] as [Int64]) func aRestartThatCorrectsTheClockMisleadsNoTime(error: Int64) {
         var history = History()
-        history.write(10)
+        history.write(100)
         history.write(8, error: error)
-        let probes = history.probes
-        history.write(10, afterDowntime: 30)
-        #expect(probes.filter { !history.candidates(at: $0).contains(history.truth(at: $0)) } == [])
+        history.write(200, afterDowntime: 30)
+        #expect(history.misleadingTimes == [] && history.revision(at: 25) == 3)
     }
 
-    @Test func aSecondErrorDoesNotHideTheRightCandidateOfTheFirst() {
+    @Test func aSecondErrorDoesNotHideTheFirst() {
         var history = History()
         for error: Int64 in [0, 600, 0, -600] { history.write(5, error: error) }
-        #expect(history.candidates(at: 75).contains(history.truth(at: 75)))
+        #expect(history.revision(at: 75) == nil)
     }
 
-    @Test func aTimeThatTwoClocksHaveShownHasBothCandidates() {
+    @Test func aTimeThatTwoClocksHaveShownIsRejected() {
         var history = History()
         history.write(10)
         history.write(3, error: -60)
         history.write(1)
-        #expect(history.candidates(at: 55) == [6, 12])
+        #expect(throws: AmbiguousTime.self) {
+            try history.times.point(at: History.start + 55, current: history.current)
+        }
     }
 
     @Test(arguments: errors) func restartsAndRepeatedErrorsMisleadNoTime(error: Int64) {
@@ -82,29 +82,35 @@ import Testing
             history.write(5)
         }
         #expect(history.misleadingTimes == [])
-        #expect(history.candidates(at: history.now + 2_000) == [history.current])
+        #expect(history.revision(at: history.now + 4_000) == history.current)
     }
 
-    @Test(arguments: [45, -45, 600, -600] as [Int64]) func timesOfRelease06MisleadNoTime(error: Int64) {
-        var history = History(isMeasured: false)
-        history.write(10)
-        history.write(2, error: error)
-        history.write(10)
-        #expect(history.misleadingTimes == [])
+    @Test func aClockThatWasAheadFromTheStartMisleadsNoTime() {
+        var history = History()
+        history.write(500, error: 600)
+        history.write(200)
+        #expect(history.misleadingTimes == [] && history.revision(at: history.now) == history.current - 1)
     }
 
     @Test func aClockThatStaysBehindIsDoubtedForAtMostAnHour() {
         var history = History()
         history.write(5)
         history.write(400, error: -86_400)
-        #expect(history.candidates(at: 60 + 3_600) == [history.truth(at: 60 + 3_600), history.current])
-        #expect(history.candidates(at: 60 + 3_601) == [history.current])
+        #expect([3_600, 3_601].map { history.revision(at: 60 + $0) } == [nil, history.current])
+    }
+
+    @Test(arguments: [5, 6] as [Int64]) func aSmallCorrectionPutsOnlyItsOwnSecondsInDoubt(size: Int64) {
+        var history = History()
+        history.write(10)
+        history.write(10, error: -size)
+        #expect((history.revision(at: 55) != nil) == (size == 5))
+        #expect(history.revision(at: 103) == nil && history.revision(at: 150) != nil)
     }
 
     @Test func downtimeRaisesNoDoubt() {
         var history = History()
         for downtime: Int64 in [0, 2, 300, 2, 2, 50] { history.write(3, afterDowntime: downtime) }
-        #expect(history.probes.filter { history.candidates(at: $0) != [history.truth(at: $0)] } == [])
+        #expect(history.probes.filter { history.revision(at: $0) != history.truth(at: $0) } == [])
     }
 
     @Test(arguments: errors) func agesIgnoreTheWallClock(error: Int64) {
@@ -115,6 +121,7 @@ import Testing
             #expect(
                 history.times.revision(olderBy: 55, current: history.current) == history.truth(at: history.now - 55))
         }
+        #expect(history.times.leastAge(of: 1) == history.now - 12)
         #expect(history.times.revision(olderBy: history.now, current: history.current) == nil)
     }
 

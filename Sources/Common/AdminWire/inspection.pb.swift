@@ -331,7 +331,7 @@ package nonisolated struct Moonraftpb_HistoryResponse: Sendable {
 
   package var problems: [Moonraftpb_MemberProblem] = []
 
-  /// Absent if the cluster has no record of the requested time, or if there are `candidates`.
+  /// Absent if the cluster has no record of the requested time, or if it is ambiguous.
   package var point: Moonraftpb_PointInTime {
     get {_point ?? Moonraftpb_PointInTime()}
     set {_point = newValue}
@@ -341,8 +341,8 @@ package nonisolated struct Moonraftpb_HistoryResponse: Sendable {
   /// Clears the value of `point`. Subsequent reads from it will return its default value.
   package mutating func clearPoint() {self._point = nil}
 
-  /// If a leader's clock was wrong around the requested time: the revisions that it can mean, in ascending order.
-  package var candidates: [Int64] = []
+  /// A leader's clock was wrong around the requested time, so only a revision can name that point.
+  package var isAmbiguous: Bool = false
 
   /// With `time`: the prefixes that only a plugin may write, with the id of that plugin.
   package var derivedPrefixes: Dictionary<String,String> = [:]
@@ -1530,7 +1530,7 @@ nonisolated extension Moonraftpb_PointInTime: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Moonraftpb_HistoryResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".HistoryResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}versions\0\u{1}more\0\u{3}compact_revision\0\u{3}has_authors\0\u{1}problems\0\u{1}point\0\u{1}candidates\0\u{3}derived_prefixes\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}versions\0\u{1}more\0\u{3}compact_revision\0\u{3}has_authors\0\u{1}problems\0\u{1}point\0\u{4}\u{2}derived_prefixes\0\u{3}is_ambiguous\0\u{c}\u{8}\u{1}")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1545,8 +1545,8 @@ nonisolated extension Moonraftpb_HistoryResponse: SwiftProtobuf.Message, SwiftPr
       case 5: try { try decoder.decodeSingularBoolField(value: &self.hasAuthors_p) }()
       case 6: try { try decoder.decodeRepeatedMessageField(value: &self.problems) }()
       case 7: try { try decoder.decodeSingularMessageField(value: &self._point) }()
-      case 8: try { try decoder.decodeRepeatedInt64Field(value: &self.candidates) }()
       case 9: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.derivedPrefixes) }()
+      case 10: try { try decoder.decodeSingularBoolField(value: &self.isAmbiguous) }()
       default: break
       }
     }
@@ -1578,11 +1578,11 @@ nonisolated extension Moonraftpb_HistoryResponse: SwiftProtobuf.Message, SwiftPr
     try { if let v = self._point {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
     } }()
-    if !self.candidates.isEmpty {
-      try visitor.visitPackedInt64Field(value: self.candidates, fieldNumber: 8)
-    }
     if !self.derivedPrefixes.isEmpty {
       try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: self.derivedPrefixes, fieldNumber: 9)
+    }
+    if self.isAmbiguous != false {
+      try visitor.visitSingularBoolField(value: self.isAmbiguous, fieldNumber: 10)
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -1595,7 +1595,7 @@ nonisolated extension Moonraftpb_HistoryResponse: SwiftProtobuf.Message, SwiftPr
     if lhs.hasAuthors_p != rhs.hasAuthors_p {return false}
     if lhs.problems != rhs.problems {return false}
     if lhs._point != rhs._point {return false}
-    if lhs.candidates != rhs.candidates {return false}
+    if lhs.isAmbiguous != rhs.isAmbiguous {return false}
     if lhs.derivedPrefixes != rhs.derivedPrefixes {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true

@@ -1223,6 +1223,96 @@ package nonisolated struct Format_SettingsHistory: Sendable {
   package init() {}
 }
 
+/// The value of the named record "archive-writer": who writes a shared archive, and what it has last reported.
+package nonisolated struct Format_ArchiveWriter: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// A restored cluster inherits the record, and ignores it.
+  package var lineage: UInt32 = 0
+
+  package var member: UInt64 = 0
+
+  package var state: Format_ArchiveWriter.State = .named
+
+  package var replacesFailed: Bool = false
+
+  package var declined: [UInt64] = []
+
+  package var ownEntries: UInt64 = 0
+
+  package var timeline: UInt32 {
+    get {_timeline ?? 0}
+    set {_timeline = newValue}
+  }
+  /// Returns true if `timeline` has been explicitly set.
+  package var hasTimeline: Bool {self._timeline != nil}
+  /// Clears the value of `timeline`. Subsequent reads from it will return its default value.
+  package mutating func clearTimeline() {self._timeline = nil}
+
+  package var index: UInt64 = 0
+
+  package var isRestorable: Bool = false
+
+  /// Seconds since 1970.
+  package var windowStart: Int64 = 0
+
+  package var windowEnd: Int64 = 0
+
+  package var baseTime: Int64 = 0
+
+  package var provenTime: Int64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package nonisolated enum State: SwiftProtobuf.Enum, Swift.CaseIterable {
+    package typealias RawValue = Int
+    case named // = 0
+    case working // = 1
+    case failing // = 2
+    case lacksEntries // = 3
+    case UNRECOGNIZED(Int)
+
+    package init() {
+      self = .named
+    }
+
+    package init?(rawValue: Int) {
+      switch rawValue {
+      case 0: self = .named
+      case 1: self = .working
+      case 2: self = .failing
+      case 3: self = .lacksEntries
+      default: self = .UNRECOGNIZED(rawValue)
+      }
+    }
+
+    package var rawValue: Int {
+      switch self {
+      case .named: return 0
+      case .working: return 1
+      case .failing: return 2
+      case .lacksEntries: return 3
+      case .UNRECOGNIZED(let i): return i
+      }
+    }
+
+    // The compiler won't synthesize support with the UNRECOGNIZED case.
+    package static let allCases: [Format_ArchiveWriter.State] = [
+      .named,
+      .working,
+      .failing,
+      .lacksEntries,
+    ]
+
+  }
+
+  package init() {}
+
+  fileprivate var _timeline: UInt32? = nil
+}
+
 /// Also the command that stores it. Its version must then follow the stored one.
 package nonisolated struct Format_NamedRecord: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
@@ -3444,6 +3534,104 @@ nonisolated extension Format_SettingsHistory: SwiftProtobuf.Message, SwiftProtob
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
+}
+
+nonisolated extension Format_ArchiveWriter: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ArchiveWriter"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}lineage\0\u{1}member\0\u{1}state\0\u{3}replaces_failed\0\u{1}declined\0\u{3}own_entries\0\u{1}timeline\0\u{1}index\0\u{3}is_restorable\0\u{3}window_start\0\u{3}window_end\0\u{3}base_time\0\u{3}proven_time\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt32Field(value: &self.lineage) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.member) }()
+      case 3: try { try decoder.decodeSingularEnumField(value: &self.state) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.replacesFailed) }()
+      case 5: try { try decoder.decodeRepeatedUInt64Field(value: &self.declined) }()
+      case 6: try { try decoder.decodeSingularUInt64Field(value: &self.ownEntries) }()
+      case 7: try { try decoder.decodeSingularUInt32Field(value: &self._timeline) }()
+      case 8: try { try decoder.decodeSingularUInt64Field(value: &self.index) }()
+      case 9: try { try decoder.decodeSingularBoolField(value: &self.isRestorable) }()
+      case 10: try { try decoder.decodeSingularInt64Field(value: &self.windowStart) }()
+      case 11: try { try decoder.decodeSingularInt64Field(value: &self.windowEnd) }()
+      case 12: try { try decoder.decodeSingularInt64Field(value: &self.baseTime) }()
+      case 13: try { try decoder.decodeSingularInt64Field(value: &self.provenTime) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if self.lineage != 0 {
+      try visitor.visitSingularUInt32Field(value: self.lineage, fieldNumber: 1)
+    }
+    if self.member != 0 {
+      try visitor.visitSingularUInt64Field(value: self.member, fieldNumber: 2)
+    }
+    if self.state != .named {
+      try visitor.visitSingularEnumField(value: self.state, fieldNumber: 3)
+    }
+    if self.replacesFailed != false {
+      try visitor.visitSingularBoolField(value: self.replacesFailed, fieldNumber: 4)
+    }
+    if !self.declined.isEmpty {
+      try visitor.visitPackedUInt64Field(value: self.declined, fieldNumber: 5)
+    }
+    if self.ownEntries != 0 {
+      try visitor.visitSingularUInt64Field(value: self.ownEntries, fieldNumber: 6)
+    }
+    try { if let v = self._timeline {
+      try visitor.visitSingularUInt32Field(value: v, fieldNumber: 7)
+    } }()
+    if self.index != 0 {
+      try visitor.visitSingularUInt64Field(value: self.index, fieldNumber: 8)
+    }
+    if self.isRestorable != false {
+      try visitor.visitSingularBoolField(value: self.isRestorable, fieldNumber: 9)
+    }
+    if self.windowStart != 0 {
+      try visitor.visitSingularInt64Field(value: self.windowStart, fieldNumber: 10)
+    }
+    if self.windowEnd != 0 {
+      try visitor.visitSingularInt64Field(value: self.windowEnd, fieldNumber: 11)
+    }
+    if self.baseTime != 0 {
+      try visitor.visitSingularInt64Field(value: self.baseTime, fieldNumber: 12)
+    }
+    if self.provenTime != 0 {
+      try visitor.visitSingularInt64Field(value: self.provenTime, fieldNumber: 13)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Format_ArchiveWriter, rhs: Format_ArchiveWriter) -> Bool {
+    if lhs.lineage != rhs.lineage {return false}
+    if lhs.member != rhs.member {return false}
+    if lhs.state != rhs.state {return false}
+    if lhs.replacesFailed != rhs.replacesFailed {return false}
+    if lhs.declined != rhs.declined {return false}
+    if lhs.ownEntries != rhs.ownEntries {return false}
+    if lhs._timeline != rhs._timeline {return false}
+    if lhs.index != rhs.index {return false}
+    if lhs.isRestorable != rhs.isRestorable {return false}
+    if lhs.windowStart != rhs.windowStart {return false}
+    if lhs.windowEnd != rhs.windowEnd {return false}
+    if lhs.baseTime != rhs.baseTime {return false}
+    if lhs.provenTime != rhs.provenTime {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Format_ArchiveWriter.State: SwiftProtobuf._ProtoNameProviding {
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0NAMED\0\u{1}WORKING\0\u{1}FAILING\0\u{1}LACKS_ENTRIES\0")
 }
 
 nonisolated extension Format_NamedRecord: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {

@@ -147,7 +147,9 @@ struct BackupListCommand: ParsableCommand {
         var rows = [["HISTORY", "FROM", "REVISION", "TO", "REVISION", "BASES"]]
         for timeline in timelines {
             rows += timeline.windows.map { window in
-                let ends = [window.start, window.end].flatMap { ["\(RestorePoint.time($0.time))", "r\($0.revision)"] }
+                let ends = [window.start, window.end].flatMap {
+                    [window.hasSeconds ? "\(RestorePoint.time($0.time))" : "-", "r\($0.revision)"]
+                }
                 return [timeline.id.hexadecimal] + ends + ["\(window.bases.count)"]
             }
         }

@@ -37,8 +37,6 @@ final class PeerWiring: PeerLinks, PeerInbox {
     let feeds = SharedFeeds()
     /// The per-second counts of `limit.take`.
     private let rates: PluginRates
-    /// The newest backups of all members.
-    let backups = SharedBackups()
     private let memberSettings: MemberSettings
     /// The information that this member sends in its Hello message.
     private let peerInfo: Mutex<PeerInfo>
@@ -67,7 +65,6 @@ final class PeerWiring: PeerLinks, PeerInbox {
         try Listeners.servePeers(of: loaded, transport)
         feeds.send { [weak self] in self?.current?.setFeeds($0) }
         rates.send { [weak self] in self?.current?.setRates($0) }
-        backups.send { [weak self] in self?.current?.setBackups($0) }
         tls.watchFiles(on: group.next())
     }
 
@@ -120,13 +117,11 @@ final class PeerWiring: PeerLinks, PeerInbox {
 
     /// What this member knows about its cluster now.
     var backupView: BackupView {
-        let active = counters.filter { $0[.isActive] != 0 }
+        let members = members.withLock { $0 }
         return BackupView(
             member: node.memberID, leader: MemberID(node.status.leader.load(ordering: .relaxed)),
-            voters: members.withLock { $0.filter { !$0.isLearner }.map(\.id) },
-            reachable: Set(active.map(\.id)),
-            peerInfo: peerInfo.withLock { $0 }, reported: backups.news, archived: backups.archived,
-            clockOffsets: active.map { Int64($0.clockOffsetSeconds) })
+            voters: members.filter { !$0.isLearner }.map(\.id), learners: members.filter(\.isLearner).map(\.id),
+            reachable: Set(counters.filter { $0[.isActive] != 0 }.map(\.id)), peerInfo: peerInfo.withLock { $0 })
     }
 
     private var current: PeerTransport? { transport.withLock { $0 } }
@@ -150,7 +145,6 @@ final class PeerWiring: PeerLinks, PeerInbox {
         self.members.withLock { $0 = members }
         rates.setMembers(members.count)
         agreement.keep(members.lazy.map(\.id))
-        backups.keep(members.map(\.id))
         memberSettings.setMembers(members)
         current?.setMembers(members, removed: Set(removed))
     }
@@ -206,7 +200,6 @@ final class PeerWiring: PeerLinks, PeerInbox {
         feeds.received(peer.feeds, from: peer.memberID)
         rates.received(peer.rates, from: peer.memberID)
         memberSettings.received(peer.settings, from: peer.memberID)
-        backups.received(peer.backups, from: peer.memberID, at: secondsSince1970())
     }
 
     func note(_ level: PeerNoteLevel, _ text: String) {

@@ -41,14 +41,13 @@ final class ScheduledBackups: Sendable {
     func follow() {
         if running.withLock({ $0?.settings }) == settings.backup { return }
         stop()
-        peers.backups.withdraw()
         let configuration = settings.current.inUse.configuration
         var next = Running(settings: configuration.backup)
         var problem: String?
         do {
             next.archiver = try Self.check(configuration).map { [settings, peers] options, store in
                 Archiver(
-                    options, store: store, node: node, shared: peers.backups, view: { peers.backupView },
+                    options, store: store, node: node, view: { peers.backupView },
                     isOutdated: { settings.backup != configuration.backup })
             }
         } catch {

@@ -151,7 +151,7 @@ extension PeerIdentity {
     /// Nil if a list is too long or a part is malformed.
     fileprivate init?(_ hello: Format_Hello) {
         guard hello.peerUrls.count <= Hello.maxURLs, let peerInfo = PeerInfo(hello),
-            [hello.plugins, hello.feeds, hello.rates, hello.backups, hello.settings].allSatisfy({
+            [hello.plugins, hello.feeds, hello.rates, hello.settings].allSatisfy({
                 $0.count <= Hello.maxPlugins
             })
         else { return nil }
@@ -161,7 +161,6 @@ extension PeerIdentity {
             plugins: hello.plugins)
         feeds = hello.feeds
         rates = hello.rates
-        backups = hello.backups
         settings = hello.settings
         run = hello.run
         asksToJoin = hello.asksToJoin
@@ -179,7 +178,6 @@ extension PeerIdentity {
         hello.plugins = plugins
         hello.feeds = feeds
         hello.rates = rates
-        hello.backups = backups
         hello.settings = settings
         hello.asksToJoin = asksToJoin
     }

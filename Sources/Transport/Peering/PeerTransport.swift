@@ -123,11 +123,6 @@ package final class PeerTransport: Sendable {
         withHub { hub in hub.updateIdentity { $0.rates = rates } }
     }
 
-    /// Reports this member's newest known backup to the other members (`PeerIdentity`).
-    package func setBackups(_ backups: [String]) {
-        withHub { hub in hub.updateIdentity { $0.backups = backups } }
-    }
-
     package func setSettings(_ settings: [String]) {
         withHub { hub in hub.updateIdentity { $0.settings = settings } }
     }

@@ -94,12 +94,12 @@ struct ArchiveChecker {
             "m\(member) has not recovered: \(statistics)")
     }
 
-    /// A base backup can hold writes that followed the choice of its name (docs/reference/known-issues.md).
+    /// The name of a base backup states exactly what it holds.
     private func firstVersion(of window: Timeline.Window) throws -> Version {
         let base = window.bases[0]
         let revision = try ReplayedState(base.text, in: archive, archive.reader(identities: identities).options)
             .revision
-        try require(revision >= base.revision, "\(base.text) ends at r\(revision)")
+        try require(revision == base.revision, "\(base.text) ends at r\(revision)")
         return versions[Int(revision) - 1]
     }
 

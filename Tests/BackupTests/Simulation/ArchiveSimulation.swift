@@ -141,7 +141,7 @@ final class ArchiveSimulation {
         note("m\(id) \(isClean ? "stops" : "crashes")")
         if isClean { members[id]?.finish() }
         members[id] = nil
-        world.state.reports[id] = nil
+        world.state.running.remove(id)
         if world.state.leader == id, let next = members.keys.min() { world.state.leader = next }
     }
 
@@ -149,7 +149,9 @@ final class ArchiveSimulation {
         for id in SimulatedWorld.voters where members[id] == nil {
             note("m\(id) starts")
             let archive: any ObjectStore = usesBucket ? try SimulatedBucket.store(for: store) : store
-            members[id] = try SimulatedArchiver(id, options, store: archive, node: log.node, world: world)
+            members[id] = try SimulatedArchiver(id, options, store: archive, node: log.node, world: world) {
+                [unowned self] in _ = try? apply($0)
+            }
         }
     }
 
@@ -159,7 +161,7 @@ final class ArchiveSimulation {
         try checker.look(at: store.snapshot())
         if restoring { try checker.checkRevisions() }
         if restoring, scenario != .wrongClocks { try checker.checkTimes(mayBeAmbiguous: false) }
-        if scenario == .rightClocks, options.retentionSeconds > 0 {
+        if scenario != .lostObjects, options.retentionSeconds > 0 {
             try checker.checkRetention(since: world.state.second - options.retentionSeconds)
         }
         // A member learns of a loss only from its next list.
@@ -178,7 +180,7 @@ final class ArchiveSimulation {
         world.state.clockErrors = [:]
         try startMembers()
         try write()
-        for _ in 0..<8 {
+        for _ in 0..<24 {
             world.state.second += 10
             for id in SimulatedWorld.voters {
                 for thread in SimulatedArchiver.Thread.allCases { members[id]?.step(thread) }

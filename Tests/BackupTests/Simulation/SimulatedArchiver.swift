@@ -12,15 +12,14 @@ final class SimulatedWorld: Sendable {
         var leader: MemberID = 1
         /// How many seconds each wrong clock is ahead.
         var clockErrors: [MemberID: Int64] = [:]
-        /// This member has no connection to the other follower, so both may write.
+        /// This member has no connection to the other follower.
         var isolated: MemberID?
-        /// The last report of each running member.
-        var reports: [MemberID: [String]] = [:]
+        var running: Set<MemberID> = []
 
         func wallSecond(of member: MemberID) -> Int64 { second + clockErrors[member, default: 0] }
 
         func peers(of member: MemberID) -> [MemberID] {
-            reports.keys.sorted().filter { peer in
+            running.sorted().filter { peer in
                 peer != member && ([peer, member].contains(leader) || (peer != isolated && member != isolated))
             }
         }
@@ -43,30 +42,28 @@ final class SimulatedWorld: Sendable {
 final class SimulatedArchiver {
     enum Thread: CaseIterable { case changes, bases, merges }
 
-    private let id: MemberID
-    private let world: SimulatedWorld
+    private let propose: ([UInt8]) -> Void
     private let context: ArchiveContext
     private let bases: BaseBackups
     private lazy var changes = ChangeShipper(
-        context, wakeBases: {}, runInBackground: { [unowned self] in backgroundWork.append($0) })
+        context, wakeBases: {}, propose: propose, runInBackground: { [unowned self] in backgroundWork.append($0) })
     private var backgroundWork: [@Sendable () -> Void] = []
     /// The threads that wait for a call of the store.
     private var busy: Set<Thread> = []
 
-    init(_ id: MemberID, _ options: BackupOptions, store: any ObjectStore, node: Node, world: SimulatedWorld) {
-        self.id = id
-        self.world = world
-        let shared = SharedBackups()
-        world.state.reports[id] = []
-        shared.send { world.state.reports[id] = $0 }
+    init(
+        _ id: MemberID, _ options: BackupOptions, store: any ObjectStore, node: Node, world: SimulatedWorld,
+        propose: @escaping ([UInt8]) -> Void
+    ) {
+        self.propose = propose
+        world.state.running.insert(id)
         let clock = ArchiveClock(
             now: { Instant.distantPast + .seconds(world.state.second) },
             wallTime: { .seconds(world.state.wallSecond(of: id)) })
-        context = ArchiveContext(options, store: store, node: node, shared: shared, clock: clock) {
+        context = ArchiveContext(options, store: store, node: node, clock: clock) {
             var view = BackupView(
                 member: id, leader: world.state.leader, voters: SimulatedWorld.voters,
-                reachable: Set(world.state.peers(of: id)), peerInfo: node.peerInfo, reported: shared.news,
-                archived: shared.archived)
+                reachable: Set(world.state.peers(of: id)), peerInfo: node.peerInfo)
             view.writer = UInt32(id.rawValue)
             view.writers = Set(SimulatedWorld.voters.map { UInt32($0.rawValue) })
             view.firstTimelineID = 1
@@ -80,10 +77,6 @@ final class SimulatedArchiver {
     func step(_ thread: Thread) {
         guard busy.insert(thread).inserted else { return }
         defer { busy.remove(thread) }
-        let state = world.state
-        for peer in state.peers(of: id) {
-            context.shared.received(state.reports[peer] ?? [], from: peer, at: state.wallSecond(of: id))
-        }
         switch thread {
         case .changes: _ = changes.step()
         case .bases: _ = bases.step()

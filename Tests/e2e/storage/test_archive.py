@@ -273,7 +273,7 @@ def test_a_member_that_returns_by_snapshot_takes_over_without_a_gap(tmp_path):
         cluster.start()
         leader = cluster.wait_leader()
         await_revision(1, directory)
-        first = min(cluster.followers(), key=lambda member: (member.id < leader.id, member.id))
+        first = eventually(lambda: next((member for member in cluster.list() if "backup saved" in member.log_text()), None))
         first.kill()
         # Each round fits into the log's 8 MiB, but all of them do not.
         for _ in range(4):
@@ -282,9 +282,28 @@ def test_a_member_that_returns_by_snapshot_takes_over_without_a_gap(tmp_path):
             await_revision(revision, directory)
         first.spawn()
         eventually(lambda: leader.client.put(b"key") and "snapshot received" in first.log_text(), 60)
-        revision = leader.client.put(b"last").header.revision
+        # The leader names the member that has returned.
+        next(member for member in cluster.followers() if member is not first).kill()
+        revision = eventually(lambda: leader.client.put(b"last"), 30).header.revision
         await_revision(revision, directory)
         assert windows(directory) == [(1, revision)] and "has a gap" not in first.log_text()
+
+
+def test_the_leader_names_another_writer_and_an_idle_cluster_comes_to_rest(tmp_path):
+    directory = tmp_path / "archive"
+    with Cluster(tmp_path, 3, ["--backup.folder", str(directory), *QUICK]) as cluster:
+        leader = cluster.start().wait_leader()
+        await_revision(1, directory)
+        for number in range(2):
+            writer = max(cluster.followers(), key=lambda member: metric(member, "moonraft_backup_change_bytes_total"))
+            writer.kill()
+            revision = leader.client.put(b"key", b"%d" % number).header.revision
+            await_revision(revision, directory)
+            writer.spawn()
+            written = time.time()
+            eventually(lambda: writer.status() and min(
+                metric(member, "moonraft_backup_restorable_timestamp_seconds") for member in cluster.list()) > written + 1, 40)
+        assert windows(directory) == [(1, revision)]
 
 
 def test_a_forced_member_begins_a_history_that_can_be_restored(tmp_path):
@@ -355,7 +374,7 @@ def test_a_large_base_backup_goes_to_a_bucket_in_parts_with_credentials_that_rot
     server.kill()
     assert archived_keys("newest", location, variables=bucket.variables) == expected
     signers = {headers["Authorization"].split("=")[1].split("/")[0] for _, path, headers in bucket.requests if "partNumber=3" in path}
-    assert "new" in signers and len(bucket.names("large/")) <= 3
+    assert "new" in signers and len(bucket.names("large/")) <= 4
 
 
 def test_a_web_identity_token_gets_the_credentials(start, bucket, tmp_path):
@@ -406,8 +425,7 @@ def test_the_last_member_to_stop_does_not_warn_about_changes_that_another_has_ar
         eventually(lambda: metric(leader, "moonraft_backup_restorable_timestamp_seconds") > written + 1, 30)
         for follower in cluster.followers():
             follower.kill()
-        # It takes over the changes, but cannot check the archive without a quorum.
-        eventually(lambda: "backup failed" in leader.log_text(), 60)
+        eventually(lambda: metric(leader, "etcd_server_has_leader") == 0, 60)
         assert leader.terminate() == 0
         assert "the last changes" not in leader.log_text()
 

@@ -1,4 +1,4 @@
-// Finds the revisions that a time can mean (docs/internals/archive.md#times).
+// Finds the revision that a time means (docs/internals/archive.md#times).
 
 /// The state at the beginning of a second.
 package struct PointInTime: Equatable, Sendable {
@@ -7,153 +7,95 @@ package struct PointInTime: Equatable, Sendable {
     package let second: Int64
     /// The revision at the requested second is not above this one.
     package let maxRevision: Int64
-    /// The sum of the wall clock's steps until then.
-    package let offset: Int64
 }
+
+/// A clock was wrong around a time, so only a revision can name that point.
+package struct AmbiguousTime: Error, Equatable {}
 
 extension RevisionTimes {
-    /// The states that a time can mean, by ascending revision. There is none for a time before the table begins. There are several
-    /// if a clock was wrong around that time.
-    ///
-    /// - Parameter current: the store's revision.
-    package func points(at second: Int64, current: Int64) -> [PointInTime] {
-        guard !rows.isEmpty, EntryTime.validSeconds.contains(second) else { return [] }
-        return TimeSearch(self, second: second, current: current).points()
-    }
-}
-
-private struct TimeSearch {
-    /// The rows between two steps of the clock.
-    private struct Period {
-        var rows: Range<Int>
-        let offset: Int64
-    }
-
-    /// After a step back that no other step explains, the old clock may be the right one. It counts for as long as the step was,
-    /// but at most for so many seconds.
+    /// A step back of at most so many seconds is an ordinary correction. It puts only its own seconds in doubt.
+    private static let maxCorrectionSeconds: Int64 = 5
+    /// The doubt around another step back lasts as long as the step, but at most for so many seconds.
     private static let maxDoubtSeconds: Int64 = 3_600
 
-    private let rows: [RevisionTimes.Row]
-    private let second: Int64
-    private let current: Int64
-    private let isMeasured: Bool
-    private var periods: [Period] = []
-    /// The first and the last period of each offset.
-    private var uses: [Int64: ClosedRange<Int>] = [:]
-
-    init(_ times: RevisionTimes, second: Int64, current: Int64) {
-        rows = times.rows
-        self.second = second
-        self.current = current
-        isMeasured = times.isMeasured(since: second)
-        for (index, row) in rows.enumerated() {
-            let start = periods.last?.offset == row.offset ? periods.removeLast().rows.lowerBound : index
-            uses[row.offset] = (uses[row.offset]?.lowerBound ?? periods.count)...periods.count
-            periods.append(Period(rows: start..<index + 1, offset: row.offset))
+    /// The state at a time; nil if that is before the table begins.
+    ///
+    /// - Parameters:
+    ///   - current: the store's revision.
+    ///   - now: the caller's wall clock. A newest time in its future counts as a step back that the log has yet to learn.
+    package func point(at second: Int64, current: Int64, now: Int64? = nil) throws(AmbiguousTime) -> PointInTime? {
+        guard let newest = rows.last, EntryTime.validSeconds.contains(second) else { return nil }
+        if let now, now < newest.last {
+            var corrected = self
+            corrected.note(EntryTime(second: now, elapsed: 0), revision: current)
+            return try corrected.point(at: second, current: current)
         }
-    }
-
-    func points() -> [PointInTime] {
-        let rivals = periods.indices.map(rivalOffset)
-        let found = points(rivals: rivals)
-        guard found.count > 1 else { return found }
-        // A rival may be wrong too, or follow a downtime. The clock before the doubted period is then the right one.
-        let doubted = periods.indices.dropFirst().filter { rivals[$0] != nil }
-        return distinct(found + doubted.compactMap { point(in: periods[$0], offset: periods[$0 - 1].offset) })
-    }
-
-    private func points(rivals: [Int64?]) -> [PointInTime] {
-        let shown = periods.map { point(in: $0, offset: $0.offset) }
-        var found = shown.compactMap(\.self) + periods.indices.dropFirst().flatMap(pointsByReplacedClock)
-        if zip(shown, rivals).contains(where: { $0 != nil && $1 == nil }) { return distinct(found) }
-
-        // No clock that is beyond doubt has shown this second.
-        var bounds: [PointInTime] = []
-        for (index, period) in periods.enumerated() {
-            let edges = [period.rows.lowerBound, period.rows.upperBound]
-            if isSkipped(before: edges[0]) { found.append(point(before: edges[0])) }
-            guard let rival = rivals[index] else { continue }
-            let corrected = point(in: period, offset: rival)
-            if let corrected { found.append(corrected) }
-            let clocksAgree = isMeasured && corrected?.second == second && corrected == shown[index]
-            if !clocksAgree, corrected != nil || shown[index] != nil || edges.contains(where: isSkipped) {
-                bounds += edges.map(point(before:))
+        let doubted = try doubtedRows(rejecting: second)
+        var found: [PointInTime] = []
+        for (index, row) in rows.enumerated() {
+            let previous = index > 0 ? rows[index - 1] : nil
+            let before = PointInTime(revision: row.revision, second: second, maxRevision: row.revision)
+            if doubted.contains(index) {
+                let start = previous.flatMap { $0.offset == row.offset ? $0.last + 1 : nil } ?? row.first
+                if start <= second, second <= row.last { throw AmbiguousTime() }
+                // Nothing was written in the pause that was measured before the first row in doubt.
+                if let previous, !doubted.contains(index - 1), previous.last < second,
+                    second <= row.steadyFirst + previous.offset
+                {
+                    found.append(before)
+                }
+                continue
+            }
+            let after = previous.map { doubted.contains(index - 1) ? $0.steadyLast + row.offset : $0.last } ?? .min
+            guard after < second, second <= row.last else { continue }
+            if second > row.first {
+                let next = rows.dropFirst(index + 1).first?.revision ?? .max
+                found.append(PointInTime(revision: row.revision, second: row.first, maxRevision: next))
+            } else if index > 0 || second == row.first || row.revision <= 1 {
+                // Nothing was written before revision 1.
+                found.append(before)
             }
         }
-        // A single guess must not pass for knowledge.
-        return distinct(distinct(found).count > 1 ? found : found + bounds)
+        if second > newest.last { found.append(PointInTime(revision: current, second: second, maxRevision: .max)) }
+        if let point = found.first, found.allSatisfy({ $0.revision == point.revision }) { return point }
+        if found.isEmpty, second < rows[0].first, !doubted.contains(0) { return nil }
+        throw AmbiguousTime()
     }
 
-    private func distinct(_ points: [PointInTime]) -> [PointInTime] {
-        var seen: Set<Int64> = []
-        return points.filter { seen.insert($0.revision).inserted }.sorted { $0.revision < $1.revision }
-    }
-
-    // MARK: Which clock is right
-
-    /// The offset of a clock that contradicts a period; nil if there is none.
+    /// The rows whose times may be wrong. A step back proves that the clock was ahead before it, or is behind after it.
     ///
-    /// With right clocks, offsets never fall. A period is therefore in doubt if its offset is a peak or a valley, or if it is above
-    /// the newest one. An offset to which the clock has returned is more credible than one that it had only once.
-    private func rivalOffset(of index: Int) -> Int64? {
-        let own = periods[index].offset
-        let earlier = periods[..<index].lazy.map(\.offset)
-        let later = periods[(index + 1)...].lazy.map(\.offset)
-        if let newest = later.last, newest < own { return newest }
-        guard let lowest = earlier.min(), let highest = later.max() else { return nil }
-        func isCredible(_ rival: Int64) -> Bool { uses[own]?.count == 1 || uses[rival]?.contains(index) == true }
-        return later.first { $0 < own && $0 >= lowest && isCredible($0) }
-            ?? earlier.last { $0 > own && $0 <= highest && isCredible($0) }
-    }
-
-    /// The candidates if a period begins with an unexplained step back, and the old clock has shown the second near that step.
-    private func pointsByReplacedClock(_ index: Int) -> [PointInTime] {
-        let period = periods[index]
-        let old = rows[period.rows.lowerBound - 1]
-        let timeOfStep = rows[period.rows.lowerBound].steadyFirst + old.offset
-        guard old.offset > period.offset, uses[period.offset]?.lowerBound == index,
-            uses[old.offset]?.upperBound == index - 1,
-            second > old.last - Self.maxDoubtSeconds,
-            second <= timeOfStep + min(old.offset - period.offset, Self.maxDoubtSeconds)
-        else { return [] }
-        if second <= old.last {
-            return periods[..<index].map(\.rows.lowerBound).filter(isSkipped).map(point(before:))
+    /// - Throws: if the second is near such a step.
+    private func doubtedRows(rejecting second: Int64) throws(AmbiguousTime) -> Set<Int> {
+        var doubted: Set<Int> = []
+        for step in rows.indices.dropFirst() where rows[step].offset < rows[step - 1].offset {
+            let old = rows[step - 1]
+            let new = rows[step]
+            let size = old.offset - new.offset
+            var margin = min(size, Self.maxDoubtSeconds)
+            if size > Self.maxCorrectionSeconds {
+                // The error began after `before`, or it ended at `after`. A clock that has returned exactly tells which.
+                let before = rows[..<step].lastIndex { $0.offset <= new.offset }
+                let after = rows[step...].firstIndex { $0.offset >= old.offset }
+                let wasAhead = before.map { rows[$0].offset == new.offset } == true
+                let wasBehind = after.map { rows[$0].offset == old.offset } == true
+                if let before, wasAhead || !wasBehind { doubted.formUnion(before + 1..<step) }
+                if let after, wasBehind || !wasAhead { doubted.formUnion(step..<after) }
+                if before == nil, after == nil { doubted.formUnion(0..<step) }
+                if wasAhead || wasBehind { margin = 1 }
+            }
+            if [old.last, new.first, new.first + size].contains(where: { abs(second - $0) <= margin }) {
+                throw AmbiguousTime()
+            }
         }
-        // Without measurements, the writes after the step may be later than the old clock suggests.
-        let atStep = isMeasured ? nil : point(before: period.rows.lowerBound)
-        return [atStep, point(in: period, offset: old.offset)].compactMap(\.self)
+        return doubted
     }
 
-    // MARK: Reading one clock
-
-    /// Where a clock with this offset has shown the second; nil if that was neither in the period nor in the pauses around it.
-    private func point(in period: Period, offset: Int64) -> PointInTime? {
-        let steady = second - offset
-        let start = period.rows.lowerBound
-        let end = period.rows.upperBound
-        guard start == 0 ? steady >= rows[0].steadyFirst : steady > rows[start - 1].steadyLast,
-            end == rows.count || steady <= rows[end].steadyFirst
-        else { return nil }
-        guard let index = period.rows.first(where: { rows[$0].steadyLast >= steady }) else { return point(before: end) }
-        let row = rows[index]
-        if row.steadyFirst >= steady { return point(before: index) }
-        return PointInTime(
-            revision: row.revision, second: row.steadyFirst + offset, maxRevision: point(before: index + 1).maxRevision,
-            offset: row.offset)
-    }
-
-    /// Whether the second lies between a row and the one before it.
-    private func isSkipped(before index: Int) -> Bool {
-        guard index < rows.count, second <= rows[index].first else { return false }
-        // Nothing was written before revision 1.
-        return index == 0 ? rows[0].revision <= 1 : rows[index - 1].last < second
-    }
-
-    private func point(before index: Int) -> PointInTime {
-        guard index < rows.count else {
-            return PointInTime(revision: current, second: second, maxRevision: .max, offset: rows[index - 1].offset)
+    /// How many seconds have at least passed since the store had this revision, whatever the wall clocks have done.
+    package func leastAge(of revision: Int64) -> Int64 {
+        guard let newest = rows.last, let row = rows.last(where: { $0.revision <= revision }) ?? rows.first else {
+            return 0
         }
-        let row = rows[index]
-        return PointInTime(revision: row.revision, second: second, maxRevision: row.revision, offset: row.offset)
+        // Both times are rounded.
+        return min(max(0, newest.steadyLast - row.steadyLast - 2), EntryTime.validSeconds.upperBound)
     }
 }

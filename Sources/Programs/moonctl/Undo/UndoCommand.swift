@@ -129,11 +129,10 @@ struct UndoCommand: ClientCommand {
             return try await keys(at: revision, session, ifCompacted: advice)
         }
         let response = try await lookUp(second, session)
-        guard response.candidates.isEmpty else {
-            let candidates = response.candidates.map { "r\($0)" }.joined(separator: " or ")
+        guard !response.isAmbiguous else {
             throw CommandError(
-                .error, "a clock of the cluster was wrong around \(point), so that time can mean \(candidates)",
-                hint: "Compare them with --dry-run, and name a revision with --to.")
+                .error, "a clock of the cluster was wrong around \(point)",
+                hint: "Find the revision with `moonctl history KEY`, and name a revision with --to.")
         }
         guard response.hasPoint else {
             throw CommandError(

@@ -28,21 +28,16 @@ extension Moonraftpb_HistoryResponse {
     /// How far the clocks of members may differ without hiding an author.
     private static let clockToleranceMilliseconds: Int64 = 300_000
 
-    /// Sets `point` or `candidates`. The header must be set.
+    /// Sets `point` or `isAmbiguous`. The header must be set.
     ///
     /// - Parameter now: this member's wall clock.
     mutating func addPoint(at second: Int64, _ table: RevisionTimes, now: Int64) {
-        var times = table
-        // The leader's clock may still be ahead, or a restart may have corrected it without a write since.
-        if let newest = times.newestSecond, newest > now {
-            times.note(EntryTime(second: now, elapsed: 0), revision: header.revision)
-        }
-        let points = times.points(at: second, current: header.revision)
-        if points.count == 1 {
-            point.revision = points[0].revision
-            point.time = points[0].second
-        } else {
-            candidates = points.map(\.revision)
+        do {
+            guard let found = try table.point(at: second, current: header.revision, now: now) else { return }
+            point.revision = found.revision
+            point.time = found.second
+        } catch {
+            isAmbiguous = true
         }
     }
 

@@ -1,14 +1,15 @@
 import MoonraftBase
 
-/// The name of a base backup: `moonraft-CLUSTER-20260131T120000Z-r1234-HISTORY-WRITER-i5678-t1769860799.db`, with ids in
-/// hexadecimal. That of an encrypted one ends with `-kRECIPIENTS.db.age`.
+/// The name of a base backup: `moonraft-CLUSTER-20260131T120000Z-r1234-HISTORY-WRITER-i5678-s3600000-t1769860799.db`, with
+/// ids in hexadecimal. That of an encrypted one ends with `-kRECIPIENTS.db.age`.
 package struct BackupName: Hashable, Sendable {
     static let prefix = "moonraft-"
+    private static let maxSteadyTime: Int64 = 1 << 60
 
     package var cluster: UInt64
     /// The time as of which the data is current, in seconds since 1970.
     package var time: Int64
-    /// The revision when the copy began. The file may have a few later ones.
+    /// The last revision in the file.
     package var revision: Int64
     /// The timeline that the file belongs to. A cluster that starts again without its data has the same id, but another
     /// timeline.
@@ -16,8 +17,10 @@ package struct BackupName: Hashable, Sendable {
     /// The data directory from which the file was made (`BackupView.number`). Several members can share
     /// `backup.folder`.
     package var writer: UInt32
-    /// The log's index when the copy began. Nil in the names of release 0.5, which archived no changes.
-    package var index: UInt64?
+    /// The last entry in the file.
+    package var index: UInt64 = 0
+    /// See ``SteadyClock``.
+    package var steadyTime: Int64 = 0
     /// The earliest second in which `revision` can have been written, by the leader's clock; nil if the cluster has no record of
     /// it. A cluster that has been rolled back writes the same revision later.
     package var revisionTime: Int64?
@@ -34,6 +37,12 @@ package struct BackupName: Hashable, Sendable {
 
     /// Nil when the file is not a base backup.
     package init?(_ file: String) {
+        self.init(fieldsOf: file)
+        // Other spellings, such as `r+5`, would lead to another file.
+        if text != file || index > ChangesName.maxIndex || steadyTime > Self.maxSteadyTime { return nil }
+    }
+
+    private init?(fieldsOf file: String) {
         let parts = file.prefix { $0 != "." }.split(separator: "-")
         guard parts.count >= 6,
             let cluster = UInt64(parts[1], radix: 16), let time = CompactTime.parse(parts[2]),
@@ -42,11 +51,23 @@ package struct BackupName: Hashable, Sendable {
         else { return nil }
         self.init(cluster: cluster, time: time, revision: revision, timelineID: timelineID, writer: writer)
         func field(_ tag: Character) -> Substring? { parts.dropFirst(6).first { $0.first == tag }?.dropFirst() }
-        index = field("i").flatMap { UInt64($0) }.flatMap { $0 <= ChangesName.maxIndex ? $0 : nil }
+        index = field("i").flatMap { UInt64($0) } ?? 0
+        steadyTime = field("s").flatMap { Int64($0) } ?? 0
         revisionTime = field("t").flatMap { Int64($0) }
         recipients = field("k").flatMap { UInt32($0, radix: 16) }
-        // Other spellings, such as `r+5`, would lead to another file.
-        if text != file { return nil }
+    }
+
+    /// Throws if a base backup is from before release 0.8. Its name has no steady time.
+    static func rejectOlderRelease(_ files: some Sequence<String>, in location: String) throws(ArchiveError) {
+        let isOlder = files.contains { file in
+            file.hasPrefix(prefix) && (file.hasSuffix(".db") || file.hasSuffix(".db.age"))
+                && BackupName(fieldsOf: file) != nil && !file.split(separator: "-").contains { $0.first == "s" }
+        }
+        guard isOlder else { return }
+        throw ArchiveError(
+            "\(location) is an archive of a release before 0.8, and stays as it is. Choose a new backup.folder. To use its "
+                + "data, save a snapshot in etcd's format with the old release (`moonraft backup restore --format etcd "
+                + "--output FILE`), and restore that; see UPGRADING.md")
     }
 
     /// The object with the SHA-256 of an encrypted backup. Nil for a plain one, which ends with its own.
@@ -55,7 +76,7 @@ package struct BackupName: Hashable, Sendable {
     package var text: String {
         """
         \(Self.prefix)\(cluster.hexadecimal)-\(CompactTime.text(time))-r\(revision)-\(timelineID.hexadecimal)-\
-        \(writer.hexadecimal)\(index.map { "-i\($0)" } ?? "")\(revisionTime.map { "-t\($0)" } ?? "")\
+        \(writer.hexadecimal)-i\(index)-s\(steadyTime)\(revisionTime.map { "-t\($0)" } ?? "")\
         \(recipients.map { "-k\($0.hexadecimal).db.age" } ?? ".db")
         """
     }

@@ -3,7 +3,7 @@ import MoonraftRaftCore
 
 /// The objects of one timeline in an archive, and what can be restored from them. It knows only their names.
 ///
-/// Objects of changes may overlap, because two members can write at the same time. In one timeline they hold the same
+/// Objects of changes may overlap, because a former writer may finish its upload. In one timeline they hold the same
 /// entries there.
 package struct Timeline: Sendable {
     /// A state that a name describes.
@@ -16,10 +16,16 @@ package struct Timeline: Sendable {
     package struct Window: Equatable, Sendable {
         package var bases: [BackupName]
         package var end: Point
-        /// The entry that leads to the end. Nil for a backup of release 0.5, which no changes continue.
-        var lastIndex: LogIndex?
+        /// The entry that leads to the end.
+        var lastIndex: LogIndex
 
-        package var start: Point { Point(time: bases[0].time, revision: bases[0].revision) }
+        package var start: Point { Point(time: min(firstSecond, end.time), revision: bases[0].revision) }
+
+        /// False if the window ends within the second of its first write. Only its revisions can then be restored.
+        package var hasSeconds: Bool { firstSecond <= end.time }
+
+        /// A time means the beginning of a second, and a base backup can have writes of the second in which it was made.
+        private var firstSecond: Int64 { max(bases[0].time, bases[0].revisionTime.map { $0 &+ 1 } ?? 0) }
     }
 
     /// The usual time for an upload of changes, rounded up.
@@ -34,7 +40,7 @@ package struct Timeline: Sendable {
     init(id: UInt32, bases: [BackupName], changes: [ChangesName]) {
         self.id = id
         self.bases = bases.filter { $0.timelineID == id }.sorted {
-            ($0.index ?? 0, $0.revision, $0.time) < ($1.index ?? 0, $1.revision, $1.time)
+            ($0.index, $0.steadyTime, $0.time) < ($1.index, $1.steadyTime, $1.time)
         }
         self.changes = changes.filter { $0.timelineID == id }.sorted {
             ($0.indexes.lowerBound, $1.indexes.upperBound) < ($1.indexes.lowerBound, $0.indexes.upperBound)
@@ -49,7 +55,9 @@ package struct Timeline: Sendable {
         }
         // A base backup expires before its changes. In this order, no base backup is listed without them.
         let changes = try listTwice(ChangesName.prefix).compactMap(ChangesName.init)
-        let bases = try listTwice(BackupName.prefix).compactMap(BackupName.init)
+        let files = try listTwice(BackupName.prefix)
+        try BackupName.rejectOlderRelease(files, in: store.location)
+        let bases = files.compactMap { BackupName($0) }
         return Set(bases.map(\.timelineID) + changes.map(\.timelineID))
             .map { Timeline(id: $0, bases: bases, changes: changes) }
             .sorted { ($0.newest.time, $0.id) < ($1.newest.time, $1.id) }
@@ -76,12 +84,10 @@ package struct Timeline: Sendable {
         var windows: [Window] = []
         for base in bases {
             var end = Point(time: base.time, revision: base.revision)
-            let run = base.index.flatMap { index in
-                runs.first { $0.first <= index + 1 && index < $0.last.indexes.upperBound }
-            }
+            let run = runs.first { $0.first <= base.index + 1 && base.index < $0.last.indexes.upperBound }
             if let last = run?.last { end = Point(time: max(end.time, last.time), revision: last.revision) }
             var window = Window(bases: [base], end: end, lastIndex: run?.last.indexes.upperBound ?? base.index)
-            if let index = base.index, let reach = windows.last?.lastIndex, index <= reach {
+            if let reach = windows.last?.lastIndex, base.index <= reach {
                 window.bases = windows.removeLast().bases + [base]
             }
             windows.append(window)
@@ -112,7 +118,7 @@ package struct Timeline: Sendable {
         if awaitsChanges(before: last, changeInterval: changeInterval) { windows.removeLast() }
         var defects: [String] = []
         for (before, after) in zip(windows, windows.dropFirst()) {
-            guard changeInterval > .zero, before.lastIndex != nil, before.end.revision < after.start.revision else {
+            guard changeInterval > .zero, before.end.revision < after.start.revision else {
                 continue
             }
             let advice = changes.isEmpty ? " (if the cluster archives none, add --backup.change-interval 0)" : ""
@@ -128,7 +134,7 @@ package struct Timeline: Sendable {
     /// A base backup does not wait for the changes, so the newest one can have writes whose upload was not yet due.
     private func awaitsChanges(before last: Window, changeInterval: Duration) -> Bool {
         let base = last.bases[0]
-        guard last.bases.count == 1, let index = base.index, let run = runs.last, run.last.indexes.upperBound < index
+        guard last.bases.count == 1, let run = runs.last, run.last.indexes.upperBound < base.index
         else { return false }
         return (base.revisionTime ?? base.time) >= base.time - changeInterval.wholeSeconds - Self.uploadSeconds
     }
@@ -140,7 +146,7 @@ package struct Timeline: Sendable {
 
     /// The objects that no restore needs: those before the oldest base backup, and those that another object contains.
     var obsoleteChanges: [ChangesName] {
-        var reach = windows.lazy.compactMap { $0.bases[0].index }.first ?? 0
+        var reach = bases.first?.index ?? 0
         return changes.filter { name in
             defer { reach = max(reach, name.indexes.upperBound) }
             return name.indexes.upperBound <= reach

@@ -155,7 +155,7 @@ package struct ArchiveReader {
             case .time(let second):
                 .time(
                     try TimeGoal(
-                        second, newest: newestState(withTimesSince: second, in: listed), now: options.wallClock?()))
+                        second, newest: newestState(around: second, in: listed), now: options.wallClock?()))
             }
         let state = try base(for: point, goal, in: timeline, onlyKeys: onlyKeys)
         func accept(_ state: ReplayedState) throws {
@@ -175,7 +175,7 @@ package struct ArchiveReader {
     /// The latest state that can be read. Only later entries show that a clock was wrong at a time.
     ///
     /// Damage after that time must not prevent its restore. Damage before it is reported by the restore itself.
-    private func newestState(withTimesSince second: Int64, in listed: Timeline?) throws -> ReplayedState? {
+    private func newestState(around second: Int64, in listed: Timeline?) throws -> ReplayedState? {
         func unlessBroken<Value>(_ read: () throws -> Value) throws -> Value? {
             do { return try read() } catch {
                 if (error as? ArchiveError)?.kind == .unavailable { throw error }
@@ -187,13 +187,8 @@ package struct ArchiveReader {
         }
         let bases = listed?.bases ?? []
         let earlier = bases.last { $0.time < second } ?? bases.first
-        var loaded = try load(file ?? bases.last?.text)
-        if earlier != bases.last, loaded?.times.isMeasured(since: second) != true {
-            // Frees its memory and its files first.
-            loaded = nil
-            loaded = try load(earlier?.text)
-        }
-        guard let loaded else { return nil }
+        guard let loaded = try load(file ?? bases.last?.text) ?? load(earlier == bases.last ? nil : earlier?.text)
+        else { return nil }
         var timeline = listed
         _ = try unlessBroken { try replay(loaded, &timeline, until: .newest) { _ in } }
         return loaded
@@ -214,7 +209,7 @@ package struct ArchiveReader {
                 + "of a cluster which had lost its data. Look at `moonraft backup list`, and choose one with --history")
     }
 
-    /// The newest base backup that is not after the point. Only its content can tell, because it may be newer than its name.
+    /// The newest base backup that is not after the point.
     private func base(for point: RestorePoint, _ goal: Goal, in timeline: Timeline?, onlyKeys: Bool) throws
         -> ReplayedState
     {
@@ -246,7 +241,12 @@ package struct ArchiveReader {
                 if machine.store.currentRevision <= wanted { return state }
                 revision = wanted
             case .time(let time):
-                if time.follows(revision: state.revision, time: machine.times.newestSecond) { return state }
+                var last = machine.times.newestSecond
+                // Nothing older leads into a window, so entries without a revision must not hide its first seconds.
+                if windowStarts.contains(where: { $0.text == name && $0.time <= time.second }) {
+                    last = machine.times.seconds(of: state.revision)?.upperBound
+                }
+                if time.follows(revision: state.revision, time: last) { return state }
                 revision = time.exactRevision(in: machine)
             }
             if onlyKeys, let revision, revision >= machine.store.compactRevision {
@@ -278,11 +278,11 @@ package struct ArchiveReader {
         let index = state.machine.appliedIndex
         // A later backup without later entries shows that the cluster was idle.
         if case .time(let second) = point,
-            timeline?.bases.contains(where: { $0.time >= second && $0.index.map { $0 <= index } == true }) == true
+            timeline?.bases.contains(where: { $0.time >= second && $0.index <= index }) == true
         {
             return
         }
-        let later = (timeline?.changes.map(\.indexes.lowerBound) ?? []) + (timeline?.bases.compactMap(\.index) ?? [])
+        let later = (timeline?.changes.map(\.indexes.lowerBound) ?? []) + (timeline?.bases.map(\.index) ?? [])
         if later.contains(where: { $0 > index }) {
             throw Self.failure(
                 "the archive has a gap after entry \(index)", lastGood: state.description, state.revision)

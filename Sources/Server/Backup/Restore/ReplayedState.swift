@@ -34,8 +34,6 @@ package final class ReplayedState {
     private let reader: LMDBRecordReader
     private var uncommittedBytes = 0
     private var committedKeys = 0
-    /// The machine's table of times, but with the steps of the clock that it drops below feature level 0.7.
-    private(set) lazy var times = machine.times
 
     /// Reads and checks a backup.
     init(_ name: String, in store: any ObjectStore, _ options: ArchiveReader.Options) throws {
@@ -95,12 +93,9 @@ package final class ReplayedState {
                 "entry \(entry.index) of term \(entry.term) does not follow entry \(machine.appliedIndex) of term "
                     + "\(machine.appliedTerm)")
         }
-        if let time = Command.time(of: entry.data) { times.note(time, revision: machine.store.currentRevision) }
         machine.store.beginBatch()
         let result = machine.replay(entry)
         machine.store.endBatch()
-        // The end of an import clears the table.
-        if machine.times.newestRow == nil { times = machine.times }
         uncommittedBytes += entry.data.count + (result.events?.bytes.count ?? 0)
         if case .featureLevelUnsupported(let level) = result.effect {
             throw ArchiveError(UnsupportedFeatureLevel(level).description)

@@ -1,34 +1,9 @@
 import MoonraftBase
+import MoonraftCryptography
 import MoonraftNode
 import MoonraftRaftCore
+import MoonraftStateMachine
 import Synchronization
-
-/// The metrics of a member's archive.
-package struct BackupStatistics: Sendable {
-    /// When the newest good base backup was made, in seconds since 1970; 0 if there is none.
-    package var lastTime: Int64 = 0
-    /// Every write before this second can be restored, from the archive of this or of another member; 0 if none can.
-    package var restorableTime: Int64 = 0
-    /// Every point from this second to `restorableTime` can be restored; 0 if none can.
-    package var windowStartTime: Int64 = 0
-    /// When this or another member last read a base backup back and found it intact; 0 if that is not known.
-    package var provenTime: Int64 = 0
-    /// Whether the store has denied this member to read a base backup back, and no member has read one since.
-    package var isReadDenied = false
-    /// The size of the last base backup that this process made, before its encryption.
-    package var lastBytes: UInt64 = 0
-    package var lastDuration: Duration = .zero
-    package var successes: UInt64 = 0
-    package var failures: UInt64 = 0
-    /// The compressed bytes of changes that this process has archived.
-    package var changeBytes: UInt64 = 0
-    var areBasesFailing = false
-    var areChangesFailing = false
-    var areChangesUnlisted = false
-
-    /// Whether this member's last attempt has failed.
-    package var isFailing: Bool { areBasesFailing || areChangesFailing || areChangesUnlisted }
-}
 
 /// What the thread of base backups and the thread of changes share.
 final class ArchiveContext: Sendable {
@@ -38,12 +13,15 @@ final class ArchiveContext: Sendable {
         var timelineIDs: Set<UInt32> = []
         /// The changes without a gap that this member continues; nil while it archives none.
         var run: ArchiveEnd?
-        /// The last archived entry that any member has announced. It stays when that member stops.
-        var announcedIndex: LogIndex = 0
         var listing = ArchiveListing()
         var period = RestorablePeriod()
-        /// Whether this member is the first in rank, or has made the newest base backup.
-        var makesBases = false
+        var steadyClock = SteadyClock()
+        /// Whom the last scan has told this member to encrypt for, or why it must not write; nil until that is known.
+        var recipients: Result<[AgeRecipient], ArchiveError>?
+        /// When this member first tried to record its settings.
+        var recordedAt: Instant?
+        /// Whether the log has said that the archive keeps more than this member's settings.
+        var hasWarnedOfRetention = false
         /// Base backups that are still listed, but count as missing.
         var damaged: Set<String> = []
         /// The archive has lost objects up to this entry, which this member had written.
@@ -53,11 +31,8 @@ final class ArchiveContext: Sendable {
 
         /// The index of the newest base backup in the timeline that the last scan has chosen.
         var base: (timelineID: UInt32, index: LogIndex)? {
-            listing.window?.bases.last.flatMap { base in base.index.map { (base.timelineID, $0) } }
+            listing.window?.bases.last.map { ($0.timelineID, $0.index) }
         }
-
-        /// Whether this member keeps its list fresh, and tells the others what can be restored.
-        var isWriter: Bool { makesBases || run != nil }
 
         /// Whether the archive continues in another timeline than this one.
         func hasReplaced(_ timelineID: UInt32) -> Bool {
@@ -72,11 +47,13 @@ final class ArchiveContext: Sendable {
         }
     }
 
+    /// How long the members need to record their settings, after a common start or a change for all.
+    static let settlingTime = Duration.seconds(3)
+
     let options: BackupOptions
     let store: any ObjectStore
     let copier: BaseCopier
     let node: Node
-    let shared: SharedBackups
     let clock: ArchiveClock
     let view: @Sendable () -> BackupView
     /// Whether the member's settings are no longer `options` and `store`. Another archiver is then about to take over.
@@ -86,7 +63,7 @@ final class ArchiveContext: Sendable {
     let isStopping = Atomic(false)
 
     init(
-        _ options: BackupOptions, store: any ObjectStore, node: Node, shared: SharedBackups,
+        _ options: BackupOptions, store: any ObjectStore, node: Node,
         clock: ArchiveClock = .system, view: @escaping @Sendable () -> BackupView,
         isOutdated: @escaping @Sendable () -> Bool = { false }
     ) {
@@ -94,7 +71,6 @@ final class ArchiveContext: Sendable {
         self.store = store
         copier = BaseCopier(storeCanHang: store.canHang, pacer: node.status.background)
         self.node = node
-        self.shared = shared
         self.clock = clock
         self.view = view
         self.isOutdated = isOutdated
@@ -108,6 +84,27 @@ final class ArchiveContext: Sendable {
             && !isOutdated()
     }
 
+    /// Whether the members share the work, so that one is named for it.
+    var isShared: Bool { !options.everyMember && view().members.count > 1 }
+
+    var storedRecord: NamedRecord { node.status.replicated.records.withLock { $0[WriterRecord.name] } }
+
+    /// Nil unless the members share the work.
+    var record: WriterRecord? { isShared ? WriterRecord(storedRecord, lineage: view().firstTimelineID) : nil }
+
+    var isWriter: Bool { record.map { $0.member == view().member } ?? true }
+
+    /// A member that has been replaced for a failure goes on reporting it, until another one has done better.
+    var isRelieved: Bool { !isWriter && record?.state == .working }
+
+    /// - Throws: if this member must not write.
+    func recipients() throws -> [AgeRecipient] {
+        guard let result = progress.withLock({ $0.recipients }) else {
+            throw ArchiveError("the recipients of the archive are not known yet")
+        }
+        return try result.get()
+    }
+
     /// A store that ends its own calls gets no limit, because only the store sees whether a transfer moves.
     func makeWorkers() -> StoreWorkers {
         StoreWorkers(timeout: store.canHang ? node.options.backend.readerTimeout : nil)
@@ -115,7 +112,7 @@ final class ArchiveContext: Sendable {
 
     /// Lists the archive, and compares it with what this member has written.
     ///
-    /// - Throws: also if the archive belongs to another cluster, or is encrypted and this member has no recipients.
+    /// - Throws: also if the archive belongs to another cluster, or to an older release, or does not take this member's recipients.
     func scan(on workers: StoreWorkers) throws -> BackupPlan {
         let (written, scan) = progress.withLock { ($0.needsBase ? nil : $0.run, $0.listing.beginScan()) }
         func lacksWritten(_ timeline: Timeline) -> Bool {
@@ -135,8 +132,14 @@ final class ArchiveContext: Sendable {
             progress.listing.finish(scan, with: timeline)
             if let lostThrough { progress.lostThrough = lostThrough }
         }
+        do {
+            try BackupName.rejectOlderRelease(names, in: store.location)
+        } catch {
+            progress.withLock { $0.recipients = .failure(error) }
+            throw error
+        }
         try ArchiveOwnership.check(names, cluster: node.clusterID, allowed: options.allowedCluster)
-        try options.checkEncryption(of: names)
+        plan.options = try settle(names, newest: plan.names.last, on: workers)
         if lostThrough != nil {
             statistics.withLock { $0.failures += 1 }
             node.report(.note(.warning, "objects have disappeared from \(store.location); a base backup will follow"))
@@ -156,73 +159,145 @@ final class ArchiveContext: Sendable {
 
     private func makePlan(_ names: Set<String>) -> BackupPlan {
         let view = view()
+        let reported = record?.report.timelineID
         return progress.withLock { progress in
             progress.damaged.formIntersection(names)
-            let plan = BackupPlan(
+            var plan = BackupPlan(
                 names.subtracting(progress.damaged).sorted(), cluster: node.clusterID, view: view,
-                known: progress.timelineIDs, options: options)
+                known: progress.timelineIDs, reported: reported, options: options)
             progress.timelineIDs = plan.timelineIDs
+            plan.steadyTime = progress.steadyClock.read(plan.names, now: clock.now())
             return plan
         }
     }
 
-    /// Tells the other members and the metrics what can be restored.
+    // MARK: Recorded settings
+
+    /// Records this member's settings in the archive, and returns those by which it must write and delete.
+    private func settle(_ names: Set<String>, newest: BackupName?, on workers: StoreWorkers) throws -> BackupOptions {
+        let view = view()
+        let settings = RecordedSettings(
+            names, cluster: node.clusterID, member: view.member, members: view.members, options)
+        if mayWrite { record(settings, on: workers) }
+        let isSettling =
+            view.members.count > 1
+            && progress.withLock { $0.recordedAt.map { clock.now() < $0 + Self.settlingTime } } != false
+        var result = settings.lengthening(options)
+        if !isSettling, result.keep > options.keep || result.keptSeconds > options.keptSeconds,
+            !progress.withLock({ exchange(&$0.hasWarnedOfRetention, with: true) })
+        {
+            node.report(
+                .note(.warning, "another member keeps backups for longer than this one, so its retention applies"))
+        }
+        let choice: RecordedSettings.Recipients
+        do {
+            choice = try settings.recipients(inUse: newest?.recipients, everyMember: options.everyMember)
+        } catch {
+            progress.withLock { $0.recipients = isSettling ? nil : .failure(error) }
+            if isSettling { return result }
+            throw error
+        }
+        if case .recorded(let name) = choice {
+            result.recipients = (try? recipients()) ?? []
+            if result.recipientsHash != name.recipients {
+                progress.withLock { $0.recipients = nil }
+                result.recipients = try workers.run { [store] _ in try store.recipients(in: name) }
+            }
+        }
+        // The others may be about to say that this new archive is encrypted.
+        let mustWait = isSettling && newest == nil && result.recipients.isEmpty
+        progress.withLock { $0.recipients = mustWait ? nil : .success(result.recipients) }
+        return result
+    }
+
+    /// The next scan repeats it after a failure. That must not stop this one, which may make room in a full store.
+    private func record(_ settings: RecordedSettings, on workers: StoreWorkers) {
+        progress.withLock { $0.recordedAt = $0.recordedAt ?? clock.now() }
+        guard !settings.isRecorded,
+            (try? workers.run { [store, options] _ in try store.record(settings, recipients: options.recipients) })
+                != nil,
+            let old = settings.replaced.last, old.keep > options.keep || old.keptSeconds > options.keptSeconds
+        else { return }
+        let text =
+            "this member has shortened its retention of backups from \(old.keptSeconds) s and \(old.keep) base backups to "
+            + "\(options.keptSeconds) s and \(options.keep); that applies once no other member of the archive keeps more"
+        node.report(.note(.warning, text))
+    }
+
+    // MARK: Status
+
+    /// What this member has listed and uploaded.
+    var ownReport: ArchiveReport {
+        var report = progress.withLock { progress in
+            let window = progress.listing.window
+            var report = ArchiveReport(window, at: clock.wallTime().wholeSeconds)
+            guard let run = progress.run else { return report }
+            report.timelineID = run.timelineID
+            report.isRestorable = !progress.needsBase
+            report.index = report.isRestorable ? min(run.index, window?.lastIndex ?? 0) : run.index
+            return report
+        }
+        report.baseTime = statistics.withLock { $0.lastTime }
+        report.provenTime = statistics.withLock { $0.provenTime }
+        return report
+    }
+
+    /// Tells the metrics what can be restored.
     func publishStatus() {
         if isOutdated() { return }
-        let view = view()
-        let windows = shared.windows
-        let peers = (options.everyMember ? [] : view.reachable.sorted()).map {
-            WriterReport(window: windows[$0], changes: view.archived[$0])
-        }
+        let record = record
+        let own = ownReport
         let status = node.status
+        var report = own
+        // A member that does not follow a leader does not know what it lacks.
+        var committed =
+            status.hasLeader && status.serving == .yes
+            ? max(status.appliedIndex.load(ordering: .relaxed), status.commitIndex.load(ordering: .relaxed)) : nil
+        if let record, record.member != 0, record.member != view().member || own.index == 0 && record.state != .working
+        {
+            report = record.report
+            committed = committed.map { record.lacksEntries(upTo: $0) ? $0 : report.index }
+        }
         progress.withLock { progress in
-            let (now, wallTime) = (clock.now(), clock.wallTime())
-            // A member that does not follow a leader does not know what it lacks.
-            let committed =
-                status.hasLeader && status.serving == .yes
-                ? max(status.appliedIndex.load(ordering: .relaxed), status.commitIndex.load(ordering: .relaxed)) : nil
-            var listed = WindowAnnouncement(progress.listing.window, at: wallTime.wholeSeconds)
-            listed.provenTime = adoptNewestProof(of: peers, at: wallTime.wholeSeconds)
-            let isRestorable = !progress.needsBase
-            let own = WriterReport(
-                window: progress.isWriter ? listed : nil,
-                changes: progress.run.map { ChangesAnnouncement(index: $0.index, isRestorable: isRestorable) })
-            shared.report(archived: own)
+            let wallTime = clock.wallTime()
             let period = progress.period.update(
-                writers: [own] + peers, listed: listed, committed: committed, now: now, wallTime: wallTime)
+                report, listed: own, committed: committed, now: clock.now(), wallTime: wallTime)
             statistics.withLock {
                 $0.windowStartTime = period?.lowerBound ?? 0
                 $0.restorableTime = period?.upperBound ?? 0
+                let proofs = [record?.report.provenTime ?? 0, $0.provenTime]
+                let newest = proofs.filter { $0 <= wallTime.wholeSeconds + BackupPlan.clockTolerance }.max() ?? 0
+                if newest > $0.provenTime { $0.isReadDenied = false }
+                $0.provenTime = newest
             }
         }
     }
 
-    /// Returns its time.
-    private func adoptNewestProof(of peers: [WriterReport], at now: Int64) -> Int64 {
-        statistics.withLock { statistics in
-            let times = peers.compactMap { $0.window?.provenTime } + [statistics.provenTime]
-            let newest = times.filter { $0 <= now + BackupPlan.clockTolerance }.max() ?? 0
-            if newest > statistics.provenTime { statistics.isReadDenied = false }
-            statistics.provenTime = newest
-            return newest
-        }
-    }
+    // MARK: Writing
 
     /// Lists the archive, catches up with the leader, and ends each timeline that this member's log does not continue. A member
     /// calls it before each base backup, before it makes room, and when it takes over the changes.
     ///
-    /// - Returns: nil if this member must not write. If it was offline, it learns only now of an alarm.
+    /// - Returns: nil if this member must not write. If it was offline, it learns only now of an alarm or of another writer.
     func scanForWriting(on workers: StoreWorkers) throws -> BackupPlan? {
         let calls = ReplicaCalls(node: node)
         // Each round ends a timeline that has objects, so the archive bounds the number of rounds.
         while true {
             // The log must be read after the scan, or later objects would look like those of another timeline.
-            let plan = try scan(on: workers)
+            var plan = try scan(on: workers)
             try calls.catchUp()
-            guard mayWrite else { return nil }
+            guard mayWrite, isWriter, progress.withLock({ $0.recipients != nil }) else { return nil }
             let left = try plan.timelines.filter { $0.isLeft(by: try calls.appliedLog(from: ArchiveEnd(of: $0).index)) }
-            if left.isEmpty { return plan }
-            progress.withLock { $0.timelineIDs.formUnion(left.map { $0.id &+ 1 }) }
+            guard left.isEmpty else {
+                progress.withLock { $0.timelineIDs.formUnion(left.map { $0.id &+ 1 }) }
+                continue
+            }
+            // The log has also measured the time before this member's start.
+            if let newest = plan.names.last, let time = plan.names.map(\.steadyTime).max() {
+                let times = try calls.appliedLog(from: node.status.appliedIndex.load(ordering: .relaxed)).times
+                plan.steadyTime = max(plan.steadyTime, time + 1000 * times.leastAge(of: newest.revision))
+            }
+            return plan
         }
     }
 
@@ -230,7 +305,9 @@ final class ArchiveContext: Sendable {
     func removeUnfinished() {
         let own = (node.clusterID, view().writer)
         try? makeWorkers().run { [store] _ in
-            for file in try store.list("") where file.hasSuffix(DirectoryStore.unfinished) {
+            let files = try store.list("")
+            try BackupName.rejectOlderRelease(files, in: store.location)
+            for file in files where file.hasSuffix(DirectoryStore.unfinished) {
                 let name = String(file.dropLast(DirectoryStore.unfinished.count))
                 let writer =
                     BackupName(name).map { ($0.cluster, $0.writer) }
@@ -247,12 +324,11 @@ final class ArchiveContext: Sendable {
 
     /// For a stop whose last step has failed. That is harmless if all entries can be restored already.
     func warnOfUnarchivedChanges(because reason: String) {
-        let archived = progress.withLock { $0.needsBase ? 0 : $0.run?.index ?? $0.announcedIndex }
-        guard !isOutdated(), options.changeInterval > .zero,
-            archived < node.status.appliedIndex.load(ordering: .relaxed)
-        else {
-            return
-        }
+        let applied = node.status.appliedIndex.load(ordering: .relaxed)
+        let isArchived =
+            progress.withLock { !$0.needsBase && $0.run?.index ?? 0 >= applied }
+            || record.map { $0.report.isRestorable && !$0.lacksEntries(upTo: applied) } == true
+        if isArchived || isOutdated() || options.changeInterval == .zero { return }
         node.report(.note(.warning, "this member stops, and the last changes may not be archived: \(reason)"))
     }
 

@@ -17,14 +17,13 @@ package final class Archiver: Sendable {
     private let changeThread = Mutex<OwnedThread?>(nil)
 
     /// - Parameters:
-    ///   - shared: tells the other members what this one has archived.
     ///   - view: what this member knows about its cluster now. Any thread.
     ///   - isOutdated: whether the member has other settings by now. From then on nothing is added or deleted. Any thread.
     package init(
-        _ options: BackupOptions, store: any ObjectStore, node: Node, shared: SharedBackups,
+        _ options: BackupOptions, store: any ObjectStore, node: Node,
         view: @escaping @Sendable () -> BackupView, isOutdated: @escaping @Sendable () -> Bool = { false }
     ) {
-        context = ArchiveContext(options, store: store, node: node, shared: shared, view: view, isOutdated: isOutdated)
+        context = ArchiveContext(options, store: store, node: node, view: view, isOutdated: isOutdated)
     }
 
     package var options: BackupOptions { context.options }
@@ -34,8 +33,7 @@ package final class Archiver: Sendable {
     package func start() {
         let thread = OwnedThread(name: "archive") { [self] in
             context.removeUnfinished()
-            if options.changeInterval == .zero { return startBases() }
-            let changes = ChangeShipper(context) { [baseSignals] in _ = baseSignals.offer(()) }
+            let changes = ChangeShipper(context, wakeBases: { [baseSignals] in _ = baseSignals.offer(()) })
             // The first step may find that a new timeline has begun, which the first base backup must know.
             var next = changes.step()
             startBases()

@@ -1,6 +1,9 @@
 import CMoonraftSupport
 import MoonraftBase
+import MoonraftCryptography
 import MoonraftNode
+import MoonraftReplica
+import MoonraftStateMachine
 import MoonraftStorage
 
 /// Makes the base backups of this member, and has them proven and expired. Confined to the thread `backup`.
@@ -13,9 +16,6 @@ final class BaseBackups {
     private let proofs: BaseProofs
     private let retention: Retention
     private var scans = ScanSchedule()
-    private var place: Int?
-    /// When this member got its rank, in seconds since 1970.
-    private var since: Int64 = 0
     /// Backups of other data that have been logged.
     private var mentioned = 0
     private var backoff: Backoff
@@ -54,19 +54,20 @@ final class BaseBackups {
     }
 
     private func claimScan() -> Bool {
-        let view = context.view()
         let progress = context.progress.withLock { $0 }
+        let isWriter = context.isWriter
         let situation = ScanSchedule.Situation(
-            place: view.place, mayWrite: context.mayWrite, needsBase: progress.needsBase,
-            needsCapacity: progress.needsCapacity, reported: Set(view.reported))
+            isWriter: isWriter, isRelieved: context.isRelieved, mayWrite: context.mayWrite,
+            needsBase: progress.needsBase,
+            needsCapacity: progress.needsCapacity, baseTime: isWriter ? nil : context.record?.report.baseTime)
         return scans.claim(
-            situation, uploaded: progress.run?.index, isWriter: progress.isWriter, isMetered: context.store.isMetered,
-            now: clock.now())
+            situation, uploaded: progress.run?.index, isMetered: context.store.isMetered, now: clock.now())
     }
 
     private func attempt() {
         do {
             scans.workAt = try work()
+            guard context.isWriter || context.isRelieved else { return }
             backoff.reset()
             context.statistics.withLock { $0.areBasesFailing = false }
         } catch {
@@ -80,12 +81,8 @@ final class BaseBackups {
     /// Lists the archive, and reports its newest base backup.
     private func survey() throws -> BackupPlan {
         let plan = try context.scan(on: workers)
-        let now = clock.wallTime().wholeSeconds
-        if exchange(&place, with: plan.place) != plan.place { since = now }
-        let newest = plan.newest(at: now)
-        context.progress.withLock { $0.makesBases = plan.makesBases(at: now) }
+        let newest = plan.newest(at: clock.wallTime().wholeSeconds)
         context.statistics.withLock { $0.lastTime = newest?.time ?? 0 }
-        context.shared.report(newest.map { BackupAnnouncement(time: $0.time, timelineID: $0.timelineID) })
         context.publishStatus()
         return plan
     }
@@ -94,19 +91,25 @@ final class BaseBackups {
     private func work() throws -> Instant {
         let plan = try survey()
         let now = clock.wallTime().wholeSeconds
-        guard let left = plan.secondsLeft(at: now, since: since), context.mayWrite else { return .distantFuture }
+        guard context.mayWrite else { return .distantFuture }
+        if context.progress.withLock({ $0.recipients == nil }) { return clock.now() + .seconds(1) }
+        guard context.isWriter else {
+            context.progress.withLock { $0.needsCapacity = false }
+            return .distantFuture
+        }
+        let left = plan.secondsLeft(at: now)
         let dueAt = clock.now() + .seconds(left)
         let (needsBase, needsCapacity) = context.progress.withLock {
             ($0.needsBase, exchange(&$0.needsCapacity, with: false))
         }
         var isAsked = needsBase
-        if left > 0, !needsBase, plan.makesBases(at: now) {
+        if left > 0, !needsBase {
             try proveNewest(of: plan, at: now)
             isAsked = proofs.needsNewBackup
         }
         if needsCapacity, !isAsked, let checked = try context.scanForWriting(on: workers) {
             // A newer backup frees the changes since the last one, unless the retention needs them.
-            isAsked = try !retention.makeRoom(for: 2 * databaseBytes, checked) && options.retentionSeconds == 0
+            isAsked = try !retention.makeRoom(for: 2 * databaseBytes, checked) && checked.options.retentionSeconds == 0
         }
         if left > 0, !isAsked { return dueAt }
         if left > 0, clock.now() < restedAt { return min(dueAt, restedAt) }
@@ -128,7 +131,7 @@ final class BaseBackups {
             throw error
         }
         if unchecked.take() == newest { repairs.reset() }
-        if plan.expired(before: newest, at: now).isEmpty { return }
+        if plan.expired(before: newest).isEmpty { return }
         if let checked = try context.scanForWriting(on: workers) { retention.expireIfDue(checked) }
     }
 
@@ -172,17 +175,24 @@ final class BaseBackups {
 
     /// Nil if this member must not write.
     private func upload(at time: Int64, _ plan: BackupPlan) throws -> (name: BackupName, bytes: UInt64)? {
-        let calls = ReplicaCalls(node: node)
-        let backend = try calls.committedBackend()
-        guard context.mayWrite, let meta = try backend.committedMeta() else { return nil }
-        var name = plan.name(cluster: node.clusterID, at: time, revision: meta.currentRevision)
-        name.index = meta.appliedIndex
-        name.revisionTime = try calls.appliedLog(from: meta.appliedIndex).times.seconds(of: name.revision)?.lowerBound
+        let plannedAt = clock.now()
+        let backend = try ReplicaCalls(node: node).committedBackend()
+        guard context.mayWrite else { return nil }
         let size = try backend.sizes().inUseBytes
         _ = try retention.makeRoom(for: size, plan)
-        let bytes = try workers.run { [context, name] job in
+        let (name, bytes) = try workers.run { [context] job in
             try context.store.checkSpace(for: size)
-            return try Self.save(backend, as: name, context, job)
+            return try Self.save(backend, for: plan.options.recipients, context, job) { meta in
+                var name = plan.name(cluster: context.node.clusterID, at: time)
+                let times = try ReplicaCalls(node: context.node).appliedLog(from: meta.appliedIndex).times
+                let now = context.clock.now()
+                name.revision = meta.currentRevision
+                name.index = meta.appliedIndex
+                name.revisionTime = times.seconds(of: name.revision)?.lowerBound
+                name.steadyTime += (now - plannedAt).wholeMilliseconds
+                context.progress.withLock { $0.steadyClock.made = (name, now) }
+                return name
+            }
         }
         context.progress.withLock { _ = $0.timelineIDs.insert(name.timelineID) }
         return (name, bytes)
@@ -204,18 +214,21 @@ final class BaseBackups {
         }
     }
 
-    /// Writes a copy with the SHA-256 that a restore expects, and returns its length. Runs on a worker.
+    /// Writes a copy with the SHA-256 that a restore expects, and returns its name and its length. Runs on a worker.
+    ///
+    /// - Parameter makeName: gets the commit that the copy holds.
     private static func save(
-        _ backend: Backend, as name: BackupName, _ context: ArchiveContext, _ job: StoreWorkers.Job
-    )
-        throws -> UInt64
-    {
+        _ backend: Backend, for recipients: [AgeRecipient], _ context: ArchiveContext, _ job: StoreWorkers.Job,
+        makeName: @escaping (StoredMeta) throws -> BackupName
+    ) throws -> (name: BackupName, bytes: UInt64) {
+        var name = BackupName(cluster: 0, time: 0, revision: 0, timelineID: 0, writer: 0)
         var byteCount: UInt64 = 0
         do {
             let expected = try backend.sizes().inUseBytes
-            let checksum = try context.store.write(name.text, for: context.options.recipients, expectedBytes: expected)
-            { append in
-                let (size, digest) = try context.copier.copy(backend, progress: job.noteProgress, to: append)
+            let checksum = try context.store.write(name.text, for: recipients, expectedBytes: expected) { append in
+                let (size, digest) = try context.copier.copy(
+                    backend, holdCommits: ReplicaCalls(node: context.node).holdCommits, progress: job.noteProgress,
+                    begin: { name = try makeName($0) }, to: append)
                 byteCount = size
                 if context.isOutdated() { throw ArchiveError("the settings have changed during the copy") }
                 try job.proceed()
@@ -226,8 +239,8 @@ final class BaseBackups {
                 let file = try BackupFile(path) { _, _, _ in job.noteProgress() }
                 try file.checkDigest()
                 let revision = try file.inspect(countsKeys: false).revision
-                guard revision >= name.revision else {
-                    throw ArchiveError("the copy ends at revision \(revision), but \(name.revision) exists")
+                guard revision == name.revision else {
+                    throw ArchiveError("the copy ends at revision \(revision), and not at \(name.revision)")
                 }
                 try job.proceed()
             }
@@ -237,6 +250,6 @@ final class BaseBackups {
             if error is SnapshotError || (error as? BackendError)?.isDamage == true { context.node.scrubNow() }
             throw error
         }
-        return byteCount
+        return (name, byteCount)
     }
 }

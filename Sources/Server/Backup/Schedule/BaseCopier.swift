@@ -1,5 +1,6 @@
 import MoonraftDisk
 import MoonraftNode
+import MoonraftStateMachine
 import MoonraftStorage
 import Synchronization
 
@@ -18,13 +19,36 @@ final class BaseCopier: Sendable {
         self.pacer = pacer
     }
 
+    /// - Parameters:
+    ///   - holdCommits: as in ``ReplicaCalls/holdCommits()``. LMDB does not tell which commit it copies, so none may happen until the
+    ///     first bytes arrive.
+    ///   - begin: gets that commit, before the first bytes are passed on.
     /// - Returns: the length of the copy, and its SHA-256.
     func copy(
-        _ backend: Backend, progress: @escaping () -> Void, to append: @escaping ([UInt8]) throws -> Void
+        _ backend: Backend, holdCommits: @escaping () -> () -> Void = { {} }, progress: @escaping () -> Void,
+        begin: @escaping (StoredMeta) throws -> Void = { _ in }, to append: @escaping ([UInt8]) throws -> Void
     ) throws -> (byteCount: UInt64, digest: [UInt8]) {
+        var held: (release: () -> Void, index: UInt64?)?
+        defer { held?.release() }
         let copy = BackendCopy(of: backend, pacer: pacer, exemptFrom: exemptions, progress: progress)
+        copy.willCopyFile = { held = (holdCommits(), try? backend.committedIndex()) }
+        func run(passingTo consume: @escaping ([UInt8]) throws -> Void) throws -> (byteCount: UInt64, digest: [UInt8]) {
+            try copy.run(
+                .moonraft,
+                passingTo: { bytes in
+                    if let (release, index) = held.take() {
+                        let meta = try? backend.committedMeta()
+                        release()
+                        guard index == meta?.appliedIndex ?? 0 else {
+                            throw ArchiveError("the disk was too slow to begin the copy")
+                        }
+                        if let meta { try begin(meta) }
+                    }
+                    try consume(bytes)
+                })
+        }
         if let spool = makeSpool(for: backend) {
-            let result = try copy.run(.moonraft, passingTo: spool.append)
+            let result = try run(passingTo: spool.append)
             try spool.read { bytes in
                 progress()
                 try append(bytes)
@@ -32,7 +56,7 @@ final class BaseCopier: Sendable {
             return result
         }
         do {
-            return try copy.run(.moonraft, passingTo: append)
+            return try run(passingTo: append)
         } catch BackendError.disk(let error) where error.reason == .snapshotTooOld {
             wasTooSlow.store(true, ordering: .relaxed)
             throw ArchiveError("\(error); the next attempt copies it to the member's disk first, if that has room")

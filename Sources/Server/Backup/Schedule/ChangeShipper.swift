@@ -1,4 +1,5 @@
 import MoonraftBase
+import MoonraftCryptography
 import MoonraftDisk
 import MoonraftNode
 import MoonraftRaftCore
@@ -17,7 +18,7 @@ final class ChangeShipper {
     private static let maxReadBackBytes = 1 << 20
     /// An upload reports its progress after so many bytes.
     private static let chunkBytes = 1 << 20
-    /// How often a member looks whether it is its turn.
+    /// How often a member looks whether it is the writer.
     private static let maxPause = Duration.milliseconds(500)
     private static let pool = CachedThreadPool(name: "backup-merge")
 
@@ -26,11 +27,13 @@ final class ChangeShipper {
     private let runInBackground: (@escaping @Sendable () -> Void) -> Void
     private let workers: StoreWorkers
     private let calls: ReplicaCalls
-    private var turn = ShippingTurn()
+    private var duty: WriterDuty
+    /// Whether this member was the writer, and could write, at the last step.
+    private var wasReady: (isWriter: Bool, mayWrite: Bool) = (false, false)
     private var confirmation: UploadConfirmation
     private var backoff = Backoff(first: .milliseconds(500), max: .seconds(10))
     private var due = Instant.distantPast
-    /// Nil while it is another member's turn, and until this member has read the archive.
+    /// Nil while another member is the writer, and until this member has read the archive.
     private var end: ArchiveEnd? {
         didSet {
             context.progress.withLock {
@@ -39,8 +42,8 @@ final class ChangeShipper {
             }
         }
     }
-    /// The last entry that this member has found missing from its log, and since when.
-    private var missing: (index: LogIndex, since: Instant)?
+    /// Whether this member lacks the next entries, and has left them to another one.
+    private var lacksEntries = false
     /// The last objects of this member, without a gap, and their frames. It could not read them back. The frames are not
     /// joined, because a buffer that grows to this size leaves several times as much with the allocator.
     private var small: [(name: ChangesName, frames: [UInt8])] = []
@@ -52,8 +55,9 @@ final class ChangeShipper {
     /// - Parameters:
     ///   - wakeBases: called when the changes need a base backup, or room.
     ///   - runInBackground: starts work for which the next changes must not wait.
+    ///   - propose: as in ``WriterDuty``; by default, the node's.
     init(
-        _ context: ArchiveContext, wakeBases: @escaping () -> Void,
+        _ context: ArchiveContext, wakeBases: @escaping () -> Void, propose: (([UInt8]) -> Void)? = nil,
         runInBackground: @escaping (@escaping @Sendable () -> Void) -> Void = { pool.submit($0) }
     ) {
         self.context = context
@@ -61,35 +65,49 @@ final class ChangeShipper {
         self.wakeBases = wakeBases
         workers = context.makeWorkers()
         calls = ReplicaCalls(node: context.node)
+        duty = WriterDuty(context, propose: propose ?? ReplicaCalls(node: context.node).propose)
         confirmation = UploadConfirmation(context)
     }
 
-    /// Archives what is new, if that is due and this member's turn. Returns the time of the next step.
+    /// Archives what is new, if that is due and this member is the writer. Returns the time of the next step.
     func step() -> Instant {
+        duty.nameWriter()
         let now = clock.now()
-        let isMine = turn.isMine(context.view(), applied: applied, options: context.options, now: now)
-        if !isMine {
+        let ready = (isWriter: context.isWriter, mayWrite: context.mayWrite)
+        if !ready.isWriter {
             resign()
-        } else if now >= due, context.mayWrite {
+            lacksEntries = false
+            due = .distantPast
+        } else if now >= due, ready.mayWrite, context.options.changeInterval > .zero {
             attempt(begunAt: now)
         }
+        if exchange(&wasReady, with: ready) != ready { wakeBases() }
         confirmation.confirmIfDue(on: workers)
-        publish()
+        if let index = end?.index ?? context.record?.report.index { node.noteArchived(index) }
+        report()
+        context.publishStatus()
         return due > now ? min(due, clock.now() + Self.maxPause) : clock.now() + Self.maxPause
     }
 
     /// The last step, before the member stops.
     func finish() {
-        guard turn.wasMine else { return }
-        do {
-            if context.mayWrite, try ship() != nil {
-                throw ArchiveError("only other members have the entries before them")
+        if context.options.changeInterval == .zero { return }
+        if let writer = context.record?.member, writer != context.view().member {
+            if writer != 0, !context.view().reachable.contains(writer), node.status.serving != .evicted {
+                context.warnOfUnarchivedChanges(because: "their writer cannot be reached")
             }
+            return
+        }
+        do {
+            if context.mayWrite { try ship() }
+            if lacksEntries { throw ArchiveError("only other members have the entries before them") }
             // A member that catches up for its first attempt may learn only then of an alarm.
             if let reasonNotToShip { throw ArchiveError(reasonNotToShip) }
         } catch {
             context.warnOfUnarchivedChanges(because: "\(error)")
         }
+        confirmation.confirmIfDue(on: workers)
+        report(isLast: true)
         resign()
     }
 
@@ -100,12 +118,14 @@ final class ChangeShipper {
         if serving.level == .administration || serving == .evicted { return nil }
         if serving != .yes { return "it does not serve clients (\(serving.name))" }
         if node.status.hasCorruptAlarm { return "the alarm CORRUPT is active" }
+        if end == nil { return "it has not begun to write the archive" }
         return context.progress.withLock { $0.needsBase } ? "they cannot be restored without a new base backup" : nil
     }
 
     private func attempt(begunAt now: Instant) {
         do {
-            due = min(try ship() ?? .distantFuture, now + context.options.changeInterval)
+            try ship()
+            due = now + (end == nil || lacksEntries ? Self.maxPause : context.options.changeInterval)
             backoff.reset()
             context.statistics.withLock { $0.areChangesFailing = false }
         } catch {
@@ -126,47 +146,49 @@ final class ChangeShipper {
         end = nil
         small = []
         confirmation.reset()
-        context.statistics.withLock { $0.areChangesFailing = false }
+        if context.isRelieved { context.statistics.withLock { $0.areChangesFailing = false } }
     }
 
-    /// Tells the log, the other members and the metrics how far the archive is.
-    private func publish() {
-        let others = context.options.everyMember ? [] : context.view().archived.values.map(\.index)
-        if let index = end?.index ?? others.max() {
-            node.noteArchived(index)
-            context.progress.withLock { $0.announcedIndex = index }
+    private func report(isLast: Bool = false) {
+        if lacksEntries {
+            duty.report(.lacksEntries, isLast: isLast)
+        } else if context.statistics.withLock({ $0.isFailing }) {
+            duty.report(.failing, isLast: isLast)
+        } else if end != nil
+            || context.options.changeInterval == .zero && context.progress.withLock({ $0.recipients != nil })
+        {
+            duty.report(.working, isLast: isLast)
         }
-        context.publishStatus()
     }
 
     // MARK: Writing
 
-    /// - Returns: the time until which this member waits for a stand-in; nil if it does not wait.
-    private func ship() throws -> Instant? {
+    private func ship() throws {
         // A base backup has begun the next timeline, or another member has begun one for the same data.
         if let timelineID = end?.timelineID, context.progress.withLock({ $0.hasReplaced(timelineID) }) { resign() }
         if end == nil { end = try findEnd() }
-        guard let archived = end?.index, applied > archived else { return nil }
+        lacksEntries = false
+        guard let archived = end?.index, applied > archived else { return }
         let log = try calls.appliedLog(from: archived + 1)
         // One of these entries may have changed the recipients.
-        if context.isOutdated() { return nil }
-        if log.previousIndex > archived, let deadline = try passEntries(missingFrom: log) { return deadline }
-        if let end { try upload(log, after: end) }
-        return nil
+        if context.isOutdated() { return }
+        if log.previousIndex > archived { try passEntries(missingFrom: log) }
+        if let end, !lacksEntries { try upload(log, after: end) }
     }
 
     private func upload(_ log: AppliedLog, after end: ArchiveEnd) throws {
         let entries = log.entries.drop { $0.index <= end.index }
         guard let first = entries.first, let last = entries.last else { return }
+        let recipients = try context.recipients()
         let name = ChangesName(
             cluster: node.clusterID, time: log.newestSecond ?? clock.wallTime().wholeSeconds,
             revision: log.revision,
             timelineID: end.timelineID,
             writer: context.view().writer, indexes: first.index...last.index, checksum: ChangesName.checksum(of: last),
-            isEncrypted: !context.options.recipients.isEmpty)
+            isEncrypted: !recipients.isEmpty)
         let frames = ChangeFrame.encode(entries, cluster: node.clusterID, runningHash: log.runningHash)
         if small.reduce(frames.count, { $0 + $1.frames.count }) > Self.maxSmallBytes { try merge() }
-        let digest = try write([frames], as: name)
+        let digest = try write([frames], as: name, for: recipients)
         if frames.count <= Self.maxReadBackBytes { try confirmation.readBack(name, expecting: digest, on: workers) }
         confirmation.expect(name)
         self.end?.index = last.index
@@ -185,20 +207,17 @@ final class ChangeShipper {
         return ArchiveEnd(timelineID: end.timelineID, index: try calls.appliedLog(from: applied).forkIndex)
     }
 
-    /// Moves `end` past the entries that this member lacks. After a restart or a snapshot another member may still have them, and
-    /// gets the time to stand in.
-    ///
-    /// - Returns: the end of that time, if `end` has not moved for this reason.
-    private func passEntries(missingFrom log: AppliedLog) throws -> Instant? {
+    /// Moves `end` past the entries that this member lacks. After a restart or a snapshot another member may still have them, so
+    /// each voter is named once before that.
+    private func passEntries(missingFrom log: AppliedLog) throws {
         let index = log.previousIndex
-        let since = missing.flatMap { $0.index == index ? $0.since : nil } ?? clock.now()
-        missing = (index, since)
         try merge()
         end = try findEnd()
-        guard let end, end.index < index else { return nil }
+        guard let end, end.index < index else { return }
         if end.hasChanges || context.progress.withLock({ $0.base?.timelineID == end.timelineID }) {
-            let wait = ShippingTurn.standInTime(after: end.index, log, context.view(), options: context.options)
-            if clock.now() < since + wait { return since + wait }
+            // What this member has dropped, the others have dropped too.
+            lacksEntries = log.compactedIndex <= end.index && context.record?.awaitsOtherWriter(context.view()) == true
+            if lacksEntries { return }
             let text =
                 "the archive of backups has a gap: it lacks the entries \(end.index + 1) to \(index), which this member no "
                 + "longer has in memory; a base backup will follow the gap"
@@ -206,17 +225,16 @@ final class ChangeShipper {
         }
         self.end = ArchiveEnd(timelineID: end.timelineID, index: index)
         wakeBases()
-        return nil
     }
 
     /// Leaves room for a base backup. Without one, the changes could fill a volume for good.
     ///
     /// - Returns: the SHA-256 of the object.
-    private func write(_ parts: [[UInt8]], as name: ChangesName) throws -> [UInt8] {
+    private func write(_ parts: [[UInt8]], as name: ChangesName, for recipients: [AgeRecipient]) throws -> [UInt8] {
         let reserve = node.status.backendBytesInUse.load(ordering: .relaxed)
         return try workers.run { [context] job in
             try context.store.checkSpace(for: parts.reduce(reserve) { $0 + UInt64($1.count) })
-            return try context.store.write(name.text, for: context.options.recipients) { append in
+            return try context.store.write(name.text, for: recipients) { append in
                 for part in parts {
                     for start in stride(from: 0, to: part.count, by: Self.chunkBytes) {
                         try job.proceed()
@@ -235,7 +253,9 @@ final class ChangeShipper {
         // After a rollback, the object would cover the old timeline's own entries, and a restore would prefer it.
         if context.progress.withLock({ $0.hasReplaced(first.timelineID) }) { return }
         merged.indexes = first.indexes.lowerBound...merged.indexes.upperBound
-        let digest = try write(objects.map(\.frames), as: merged)
+        let recipients = try context.recipients()
+        merged.isEncrypted = !recipients.isEmpty
+        let digest = try write(objects.map(\.frames), as: merged, for: recipients)
         confirmation.expect(merged)
         // A bucket takes seconds for so many, and the next changes must not wait.
         runInBackground { [context, merged] in

@@ -8,7 +8,7 @@ enum ReadBack: Equatable {
     case damaged
     /// Some stores serve an object only a moment after its upload.
     case missing
-    /// There is nothing to compare it with. Release 0.6 stored no checksums of encrypted backups.
+    /// There is nothing to compare it with. A member may have stopped before it wrote the checksum.
     case lacksChecksum
     /// The store does not let this member read, and a retry will not change that.
     case denied(reason: String)

@@ -18,6 +18,10 @@ struct ReplicaCalls {
 
     /// Longest time for this member to catch up with the cluster.
     private static let timeout = Duration.seconds(60)
+    /// The uploads of committed entries must go on without a quorum.
+    private static let maxProposalWait = Duration.seconds(1)
+    /// Writes go on meanwhile, and wait in memory.
+    private static let maxCommitHold = Duration.seconds(5)
     private static let behind = ArchiveError(
         "this member may lack recent writes, because it has not caught up with a leader")
 
@@ -41,20 +45,47 @@ struct ReplicaCalls {
         try ask { node.appliedLog(from: index, $0) }
     }
 
+    /// Proposes a command whose loss does no harm, and waits a moment for it.
+    func propose(_ command: [UInt8]) {
+        _ = try? ask(within: Self.maxProposalWait) { (waiter: Waiter<AppliedProposal>) in
+            node.propose(command, waiter: waiter)
+        }
+    }
+
+    /// Keeps the backend at its last commit until the result is called, but only for a few seconds.
+    func holdCommits() -> () -> Void {
+        let release = Mailbox<Void>(capacity: 1)
+        _ = try? wait { (isHeld: @escaping @Sendable (Bool) -> Void) in
+            node.onBackend { _ in
+                isHeld(true)
+                _ = Self.take(from: release, within: Self.maxCommitHold)
+            }
+        }
+        return { _ = release.offer(()) }
+    }
+
     @discardableResult
-    private func ask<Value: Sendable>(_ request: (Waiter<Value>) -> Bool) throws -> Value {
-        let response: Result<Value, NodeError> = try wait { request(Waiter($0)) }
+    private func ask<Value: Sendable>(within limit: Duration = Self.timeout, _ request: (Waiter<Value>) -> Bool) throws
+        -> Value
+    {
+        let response: Result<Value, NodeError> = try wait(within: limit) { request(Waiter($0)) }
         guard case .success(let value) = response else { throw Self.behind }
         return value
     }
 
-    private func wait<Value: Sendable>(for request: (@escaping @Sendable (Value) -> Void) -> Bool) throws -> Value {
+    private func wait<Value: Sendable>(
+        within limit: Duration = Self.timeout, for request: (@escaping @Sendable (Value) -> Void) -> Bool
+    ) throws -> Value {
         let results = Mailbox<Value>(capacity: 1)
         guard request({ results.post($0) }) else { throw ArchiveError("this member is too busy") }
-        let deadline = Instant.now + Self.timeout
-        var taken: [Value] = []
-        while taken.isEmpty, Instant.now < deadline { results.take(into: &taken, deadline: deadline) }
-        guard let value = taken.first else { throw Self.behind }
+        guard let value = Self.take(from: results, within: limit) else { throw Self.behind }
         return value
+    }
+
+    private static func take<Value: Sendable>(from mailbox: Mailbox<Value>, within limit: Duration) -> Value? {
+        let deadline = Instant.now + limit
+        var taken: [Value] = []
+        while taken.isEmpty, Instant.now < deadline { mailbox.take(into: &taken, deadline: deadline) }
+        return taken.first
     }
 }

@@ -1,45 +1,47 @@
-// Derives what a member reports about the archive from its own list, and from those of the members that write. Pure.
+// Derives what a member says about the archive from the report of its writer. Pure.
 
 import MoonraftBase
 import MoonraftRaftCore
 
 /// Tells which period can be restored. The period shrinks when objects disappear.
 struct RestorablePeriod {
-    private var lag = LagMeter()
+    /// The cluster's last entry at a time, while the archive lacks it.
+    private var awaited: (index: LogIndex, at: Instant)?
     /// The cluster had no entry beyond this index at this time. Names cannot show that a cluster has been idle.
     private var complete: (index: LogIndex, at: Instant)?
 
     /// - Parameters:
-    ///   - listed: from this member's last list. That may be minutes old, so the writers' windows take precedence.
+    ///   - listed: from this member's last list, which may be minutes old.
     ///   - committed: the cluster's last entry; nil if this member does not know it.
     /// - Returns: seconds since 1970; nil if nothing can be restored.
     mutating func update(
-        writers: [WriterReport], listed: WindowAnnouncement, committed: LogIndex?, now: Instant, wallTime: Duration
+        _ report: ArchiveReport, listed: ArchiveReport, committed: LogIndex?, now: Instant, wallTime: Duration
     ) -> ClosedRange<Int64>? {
-        let window = writers.compactMap(\.window).max { ($0.lastIndex, $0.end) < ($1.lastIndex, $1.end) } ?? listed
-        let index = writers.compactMap(\.restorableIndex).max()
-        if let index, let committed {
-            lag.note(index, applied: committed, now: now)
-            if let time = lag.caughtUpAt, time != complete?.at { complete = (index, time) }
+        if report.isRestorable, let committed {
+            if report.index >= committed { awaited = (committed, now) }
+            if let sample = awaited, report.index >= sample.index { complete = awaited.take() }
+            if report.index < committed, awaited == nil { awaited = (committed, now) }
         }
         // A writer whose clock is ahead would make a stalled archive look fresh.
-        let isAhead = window.end > wallTime.wholeSeconds + BackupPlan.clockTolerance
-        var end = min(isAhead ? listed.end : window.end, wallTime.wholeSeconds)
-        if let complete, complete.index <= max(window.lastIndex, index ?? 0) {
+        let isAhead = report.windowEnd > wallTime.wholeSeconds + BackupPlan.clockTolerance
+        var end = min(isAhead ? listed.windowEnd : report.windowEnd, wallTime.wholeSeconds)
+        if let complete, report.isRestorable, complete.index <= report.index {
             end = max(end, (wallTime - (now - complete.at)).wholeSeconds)
         }
         guard end > 0 else { return nil }
-        return (window.start > 0 ? min(window.start, end) : end)...end
+        return (report.windowStart > 0 ? min(report.windowStart, end) : end)...end
     }
 }
 
-extension WindowAnnouncement {
+extension ArchiveReport {
     init(_ window: Timeline.Window?, at now: Int64) {
+        self.init()
         guard let window else { return }
         // A time from a clock that was ahead would make a stalled archive look fresh.
-        let times = (window.bases.map(\.time) + [window.end.time]).filter { $0 <= now + BackupPlan.clockTolerance }
-        start = max(0, times.first ?? 0)
-        end = max(0, times.max() ?? 0)
-        lastIndex = window.lastIndex ?? 0
+        let times = ([window.start.time] + window.bases.dropFirst().map(\.time) + [window.end.time])
+            .filter { $0 <= now + BackupPlan.clockTolerance }
+        timelineID = window.bases[0].timelineID
+        windowStart = max(0, times.first ?? 0)
+        windowEnd = max(0, times.max() ?? 0)
     }
 }

@@ -6,8 +6,6 @@ import MoonraftNode
 ///
 /// Its plans must come from a member that has checked its timeline with `scanForWriting`.
 final class Retention {
-    /// One member with a wrong clock must not end the whole retention at once.
-    static let maxExpiredAtOnce = 2
     /// Locks end in the order of age. After so many refusals, the younger changes are not worth a request each.
     static let maxRefusedChanges = 100
 
@@ -32,14 +30,11 @@ final class Retention {
 
     /// Returns the number of deleted base backups. A failure is reported here, because it must not cause another backup.
     func expire(before newest: BackupName, _ plan: BackupPlan) -> Int {
-        let expired = plan.expired(before: newest, at: now)
-        let limit =
-            context.options.retentionSeconds > 0
-            ? max(Self.maxExpiredAtOnce, plan.longExpiredCount(before: newest)) : .max
+        let expired = plan.expired(before: newest)
         do {
             guard try expired.isEmpty || proofs.prove(newest) else { return 0 }
             if !expired.isEmpty { dueAt = context.clock.now() + .seconds(context.options.intervalSeconds) }
-            return try remove(expired, limit: limit, plan).count
+            return try remove(expired, plan).count
         } catch {
             context.reportFailure(error)
             return 0
@@ -93,11 +88,13 @@ final class Retention {
     /// The base backups go first, so an interruption leaves no gap after one. One that must stay keeps its changes.
     ///
     /// - Returns: the deleted base backups.
-    private func remove(_ bases: [BackupName], limit: Int = .max, _ plan: BackupPlan) throws -> [BackupName] {
-        if context.isOutdated() { return [] }
+    private func remove(_ bases: [BackupName], _ plan: BackupPlan) throws -> [BackupName] {
+        if context.isOutdated() || !context.isWriter || context.progress.withLock({ $0.recipients == nil }) {
+            return []
+        }
         // The window in the status must not begin with a deleted backup.
         defer { if !bases.isEmpty { _ = try? context.scan(on: workers) } }
-        let (removed, refusals) = try workers.run { [store = context.store, now] job in
+        let (removed, refusals) = try workers.run { [store = context.store] job in
             var removed: [BackupName] = []
             var refusals: [any Error] = []
             func attempt(_ delete: () throws -> Void) throws {
@@ -109,14 +106,14 @@ final class Retention {
                     refusals.append(error)
                 }
             }
-            for base in bases where removed.count < limit {
+            for base in bases {
                 try attempt {
                     try store.remove(base: base)
                     removed.append(base)
                 }
             }
             let maxRefusals = refusals.count + Self.maxRefusedChanges
-            for name in plan.expiredChanges(without: removed, at: now) where refusals.count < maxRefusals {
+            for name in plan.expiredChanges(without: removed) where refusals.count < maxRefusals {
                 try attempt { try store.remove(name.text) }
             }
             return (removed, refusals)

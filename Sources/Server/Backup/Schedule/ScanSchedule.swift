@@ -5,11 +5,13 @@ import MoonraftRaftCore
 struct ScanSchedule {
     /// What a member knows without a list. Any change of it is a reason for one.
     struct Situation: Equatable {
-        var place: Int?
+        var isWriter: Bool
+        var isRelieved: Bool
         var mayWrite: Bool
         var needsBase: Bool
         var needsCapacity: Bool
-        var reported: Set<BackupAnnouncement>
+        /// When the cluster's writer has made its last base backup.
+        var baseTime: Int64?
     }
 
     /// While this member uploads changes, or if lists are free.
@@ -25,11 +27,11 @@ struct ScanSchedule {
     /// Returns whether a list is due, and if so assumes that it is made.
     ///
     /// - Parameter uploaded: the last entry that this member has archived.
-    mutating func claim(_ situation: Situation, uploaded: LogIndex?, isWriter: Bool, isMetered: Bool, now: Instant)
+    mutating func claim(_ situation: Situation, uploaded: LogIndex?, isMetered: Bool, now: Instant)
         -> Bool
     {
         if let last, last.situation == situation, !situation.needsCapacity, now < workAt {
-            let quietPause = isWriter ? Self.idlePause : Self.standbyPause
+            let quietPause = situation.isWriter ? Self.idlePause : Self.standbyPause
             let pause = isMetered && last.uploaded == uploaded ? quietPause : Self.busyPause
             if now < last.at + pause { return false }
         }

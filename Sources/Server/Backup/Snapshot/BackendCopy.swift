@@ -27,6 +27,9 @@ package final class BackendCopy {
 
     private static let purpose = "snapshot for a client"
 
+    /// Called after the first pass, just before LMDB chooses the commit that it copies.
+    var willCopyFile: () -> Void = {}
+
     private let backend: Backend
     private let steps: BackgroundPacer.Steps
     private let exemptions: [LongRead.Limit]
@@ -99,6 +102,7 @@ package final class BackendCopy {
             try reader.verifyState()
             _ = try EtcdExport(reader, output: nil, step: step).run()
         }
+        willCopyFile()
         var byteCount: UInt64 = 0
         return try BackendStream.copy(backend, purpose: Self.purpose, exemptFrom: exemptions) {
             chunk, offset throws(DiskError) in

@@ -90,31 +90,35 @@ extension ObjectStore {
     /// Writes an object, encrypted if there are recipients.
     ///
     /// - Parameters:
+    ///   - name: evaluated at the first bytes, so `produce` can still decide it.
     ///   - expectedBytes: as in ``Upload/expect(bytes:)``. It matters only for an object of many GiB.
     ///   - produce: passes the content to its argument.
     ///   - check: as in ``Upload/finish(check:)``.
     /// - Returns: the SHA-256 of the stored bytes.
     @discardableResult
     func write(
-        _ name: String, for recipients: [AgeRecipient], expectedBytes: UInt64 = 0,
+        _ name: @autoclosure @escaping () -> String, for recipients: [AgeRecipient], expectedBytes: UInt64 = 0,
         _ produce: (@escaping ([UInt8]) throws -> Void) throws -> Void,
         check: (_ path: String) throws -> Void = { _ in }
     ) throws -> [UInt8] {
-        var upload = try beginUpload(name)
-        upload.expect(bytes: expectedBytes)
+        var upload: (any Upload)?
         var encryptor = AgeEncryptor(for: recipients)
         let hash = RunningHash(.sha256)
         func send(_ bytes: [UInt8]) throws {
+            if upload == nil {
+                upload = try beginUpload(name())
+                upload?.expect(bytes: expectedBytes)
+            }
             hash.update(bytes)
-            try upload.append(bytes)
+            try upload?.append(bytes)
         }
         do {
             try produce { try send(encryptor?.update($0) ?? $0) }
-            if let last = encryptor.take()?.finish() { try send(last) }
-            try upload.finish(check: check)
+            try send(encryptor.take()?.finish() ?? [])
+            try upload?.finish(check: check)
             return hash.digest.bytes
         } catch {
-            upload.abandon()
+            upload?.abandon()
             throw error
         }
     }

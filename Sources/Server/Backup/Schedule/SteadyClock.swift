@@ -1,0 +1,20 @@
+import MoonraftBase
+
+/// The time by which base backups age, in milliseconds. It never passes faster than real time, whatever the wall clocks do. Pure.
+///
+/// Each base backup has this time in its name. A member continues it from the newest one, with its monotonic clock.
+struct SteadyClock {
+    /// The last base backup that this member has made, and when it got its time.
+    var made: (name: BackupName, at: Instant)?
+    /// The newest base backup and its time, and a moment that is certain to be no earlier.
+    private var anchor: (name: BackupName, time: Int64, at: Instant)?
+
+    /// - Parameter bases: oldest first.
+    mutating func read(_ bases: [BackupName], now: Instant) -> Int64 {
+        guard let newest = bases.last, let time = bases.map(\.steadyTime).max() else { return 0 }
+        if let anchor, anchor.name == newest, anchor.time == time { return time + (now - anchor.at).wholeMilliseconds }
+        let at = made.flatMap { $0.name == newest && newest.steadyTime == time ? $0.at : nil } ?? now
+        anchor = (newest, time, at)
+        return time + (now - at).wholeMilliseconds
+    }
+}
