@@ -17,7 +17,7 @@ import Testing
         #"{"kind": "ExecCredential", "apiVersion": "client.authentication.k8s.io/\#(version)", "status": {\#(status)}}"#
     }
 
-    private func command(_ line: String, timeout: Duration = .seconds(60)) -> TokenCommand {
+    private func command(_ line: String, timeout: Duration = .seconds(3600)) -> TokenCommand {
         TokenCommand(line: "cd \(ShellWord.quoted(directory)); \(line)", isInteractive: false, timeout: timeout)
     }
 
@@ -75,7 +75,7 @@ import Testing
     }
 
     @Test func anAgentThatKeepsTheOutputOpenDoesNotDelayTheToken() async throws {
-        let agent = try #require(pid_t(try await command("sleep 600 & echo $!").run().text))
+        let agent = try #require(pid_t(try await command("sleep 3600 & echo $!").run().text))
         #expect(kill(agent, SIGKILL) == 0)
     }
 

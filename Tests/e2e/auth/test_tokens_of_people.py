@@ -31,7 +31,7 @@ issuer = "https://id.example.com"
 audience = "moonraft"
 secret = { file = "%s" }
 algorithms = ["HS256"]
-group_roles = { sellers = ["shop"] }
+group_roles = { sellers = ["shop"], platform = ["root"] }
 leeway = "0s"
 """
 
@@ -124,7 +124,14 @@ def test_a_rejected_token_is_replaced_even_if_that_takes_longer_than_a_request(c
     assert ctl.runs() == 5
 
 
-@pytest.mark.parametrize("line", ["get /shop/a", "watch /shop/a", "lock /shop/a", "endpoint health", "doctor", "plugin list"])
+def test_a_page_of_the_member_gets_no_stored_token_that_is_rejected(ctl):
+    ctl.prints("opaque")
+    assert "the cluster rejects" in ctl("plugin bound", code=1).stderr
+    ctl.prints(token(groups=["platform"]))
+    assert "auth" in ctl("plugin bound").stdout
+
+
+@pytest.mark.parametrize("line", ["get /shop/a", "watch /shop/a", "lock /shop/a", "endpoint health", "doctor", "plugin bound"])
 def test_a_command_that_fails_ends_moonctl_with_its_errors(ctl, line):
     ctl.runs_script("echo secret; echo please log in >&2; exit 3")
     done = run([moonctl_binary(), *line.split()], "", ctl.env, check=False)

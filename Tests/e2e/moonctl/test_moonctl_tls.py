@@ -108,9 +108,12 @@ def test_each_mistake_has_its_cause(server, authority, files, tmp_path):
 @pytest.mark.skipif(IS_ETCD, reason="etcd has no plugins")
 def test_plugin_pages_come_by_tls(server, authority, files):
     certificate, key = authority.issue("root")
-    flags = [flag.format(ca=files["ca"], cert=certificate, key=key) for flag in FILES]
-    done = run([moonctl_binary(), "--endpoints", "https://" + server.address, *flags, "plugin", "bound"], check=False)
-    assert done.returncode == 0, done.stderr
+    for flags, env, works in [
+            (["--cacert", files["ca"]], {"https_proxy": "http://127.0.0.1:1", "no_proxy": ""}, True),
+            (["--insecure-skip-tls-verify"], {}, True), ([], {"SSL_CERT_FILE": str(files["ca"])}, True), ([], {}, False)]:
+        done = run([moonctl_binary(), "--endpoints", "https://" + server.address, "--cert", certificate, "--key", key, *flags,
+                    "plugin", "bound"], env=env, check=False)
+        assert (done.returncode == 0) == works, done.stderr
 
 
 @pytest.mark.moonraft
@@ -124,5 +127,7 @@ def test_a_unix_socket(server, files, tmp_path_factory, authority):
         for endpoint, flags in ((sockets[0], []), (sockets[1], ["--cacert", files["ca"]])):
             done = run([moonctl_binary(), "--endpoints", endpoint, *flags, "put", "k", "v"], check=False)
             assert done.stdout == "OK\n", done.stderr
+            done = run([moonctl_binary(), "--endpoints", endpoint, *flags, "plugin", "bound"], check=False)
+            assert done.returncode == 0 or "HTTP status 403" in done.stderr, done.stderr
     finally:
         other.stop()

@@ -10,7 +10,7 @@ extension ClusterChannel {
         }
     }
 
-    var usesTokenCommand: Bool { if case .command = configuration.credentials?.kind { true } else { false } }
+    package var usesTokenCommand: Bool { if case .command = configuration.credentials?.kind { true } else { false } }
 
     /// The client's token; it logs in if it has none. Nil without credentials, and while authentication is off.
     @discardableResult

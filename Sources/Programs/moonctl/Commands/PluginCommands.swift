@@ -1,6 +1,7 @@
 import ArgumentParser
 import FoundationEssentials
 import Moonraft
+import MoonraftAdminWire
 import MoonraftText
 import MoonraftWire
 
@@ -131,7 +132,12 @@ struct PluginCommands: AsyncParsableCommand {
         let options = session.options
         let token: String?
         do throws(CallError) {
-            token = try await options.channel(to: [endpoint]).token(timeout: options.loginTimeout)
+            let channel = options.channel(to: [endpoint])
+            if channel.usesTokenCommand {
+                // Only a call replaces a stored token that the cluster rejects.
+                let _: Moonraftpb_WhoAmIResponse = try await channel.call(.whoAmI, Moonraftpb_WhoAmIRequest())
+            }
+            token = try await channel.token(timeout: options.loginTimeout)
         } catch {
             throw ConnectError(error.clientText).at(endpoint)
         }

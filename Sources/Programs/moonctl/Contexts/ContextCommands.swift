@@ -83,7 +83,7 @@ struct ContextCommands: AsyncParsableCommand {
                   moonctl context add prod --endpoints=https://10.0.0.1:2379,https://10.0.0.2:2379 --cacert=ca.pem \
                 --user=root
                   # With tokens from an identity provider
-                  moonctl context add work --endpoints=https://10.0.0.1:2379 --token-command='oidc-token work'
+                  moonctl context add work --endpoints=https://10.0.0.1:2379 --token-command "oidc-token work"
                 """)
 
         @Argument(help: "The name of the context.") var name: RawArgument
