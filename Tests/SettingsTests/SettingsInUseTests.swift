@@ -19,20 +19,18 @@ private func proposed(_ text: String) throws -> ProposedSettings {
         })
 }
 
-private func member(_ file: String = "", others: [String] = [], applied: String = "", isRestored: Bool = false) throws
-    -> SettingsInUse
-{
+private func member(_ file: String = "", applied: String = "", isRestored: Bool = false) throws -> SettingsInUse {
     var version = SettingsVersion()
     version.number = 1
     version.values = try proposed(applied).replicated
     version.isRestored = isRestored
-    return try SettingsInUse(own: load(file), applied: version, announcements: others.map { try load($0).announcement })
+    return try SettingsInUse(own: load(file), applied: version)
 }
 
 @Suite struct AppliedSettingsTests {
-    @Test func anAppliedValueOverridesTheFilesOfAllMembers() throws {
+    @Test func anAppliedValueOverridesTheFile() throws {
         let file = "storage.quota = '8GiB'\nlimits.max-txn-ops = 7"
-        let inUse = try member(file, others: [file, file], applied: "storage.quota = '1GiB'")
+        let inUse = try member(file, applied: "storage.quota = '1GiB'")
         #expect(inUse.configuration.storage.quotaBytes == 1 << 30)
         #expect(inUse.loaded.origin(of: "storage.quota") == .applied(1))
         #expect(inUse.configuration.limits.maxTransactionOperations == 7)
@@ -91,13 +89,17 @@ private func member(_ file: String = "", others: [String] = [], applied: String 
         #expect(try member(file, applied: "backup.keep = 1").configuration.backup.keep == 24)
     }
 
-    @Test func oneMemberThatIgnoresAppliedSettingsDoesNotLowerTheQuotaOfAll() throws {
-        let file = "cluster.allow-apply = false"
-        func quota(others: [String]) throws -> Int? {
-            try member(file, others: others, applied: "storage.quota = '8GiB'").configuration.storage.quotaBytes
-        }
-        #expect(try quota(others: ["", ""]) == 8 << 30)
-        #expect(try quota(others: [file, file]) == 2 << 30)
+    @Test(arguments: [
+        "storage.quota = '1MiB'", "compaction.auto-retention = '1s'", "compaction.auto-mode = 'revision'",
+        "compaction.quota-percent = 1", "compaction.quota-retention = 7", "backup.keep = 1", "backup.interval = '1s'",
+        "backup.retention = '72h'", "backup.recipients = ['\(newKey)']",
+    ])
+    func aFileThatCanHarmTheOthersAppliesAndDoctorComparesIt(line: String) throws {
+        let usual = folder + (line.contains("auto-mode") ? "compaction.auto-retention = 5\n" : "")
+        let key = String(line.prefix { $0 != " " })
+        let odd = try member(usual + line)
+        #expect(try odd.configuration == load(usual + line).configuration)
+        #expect(try odd.intended.comparedTexts[key] != member(usual).intended.comparedTexts[key])
     }
 
     @Test(arguments: [("backup.retention", "'30d'"), ("backup.keep", "99"), ("compaction.auto-retention", "'7d'")])
@@ -139,52 +141,6 @@ private func member(_ file: String = "", others: [String] = [], applied: String 
     }
 }
 
-@Suite struct SafeguardTests {
-    @Test(arguments: [
-        ("storage.quota = '1MiB'", ""), ("compaction.auto-retention = '1s'", ""), ("compaction.quota-percent = 1", ""),
-        ("compaction.auto-retention = '1s'", "compaction.auto-mode = 'revision'\ncompaction.auto-retention = 1000"),
-        (folder + "backup.keep = 1", folder), (folder, folder + "backup.retention = '72h'"),
-        (folder + "backup.interval = '1s'", folder), (folder, encrypted(for: newKey)),
-        (encrypted(for: oldKey), encrypted(for: newKey)),
-    ])
-    func oneHarmfulFileGivesWayToTheOthers(odd: String, usual: String) throws {
-        let expected = try load(usual).configuration
-        #expect(try member(odd, others: [usual, usual]).changes(to: expected).isEmpty)
-        #expect(try member(usual, others: [odd, usual]).changes(to: expected).isEmpty)
-        #expect(try member(odd, others: [usual, usual]).intended.comparedTexts != expected.comparedTexts)
-    }
-
-    @Test func aMemberFollowsTheMedianButNeverBelowItsOwnValue() throws {
-        func gibibytes(_ own: Int, _ others: [Int]) throws -> Int? {
-            try member("storage.quota = '\(own)GiB'", others: others.map { "storage.quota = '\($0)GiB'" })
-                .configuration.storage.quotaBytes.map { $0 >> 30 }
-        }
-        #expect(try gibibytes(1, [2]) == 2)
-        #expect(try gibibytes(1, [1, 8]) == 1)
-        #expect(try gibibytes(1, [5, 2, 4, 3]) == 3)
-        #expect(try gibibytes(8, [1, 1]) == 8)
-    }
-
-    @Test func withoutAMajorityAllRecipientsCanReadTheArchive() throws {
-        let inUse = try member(encrypted(for: oldKey), others: [encrypted(for: newKey)])
-        #expect(inUse.configuration.backup.recipients == [oldKey, newKey])
-    }
-
-    @Test func recipientsDoNotSpreadToAnotherArchiveThatIsPlain() throws {
-        let (old, new) = (encrypted(for: oldKey), "backup.folder = '/plain'")
-        for others in [[old], [old, old]] {
-            let first = try member(new, others: others)
-            #expect(!first.configuration.backup.isEnabled && first.encryptionProblem != nil)
-        }
-        #expect(try member(new, others: [new, old]).configuration.backup == load(new).configuration.backup)
-        #expect(try member("backup.folder = '/archive/'", others: [old]).configuration.backup.recipients == [oldKey])
-    }
-
-    @Test func membersWithoutBackupsHaveNoSayInThem() throws {
-        #expect(try member(folder + "backup.keep = 1", others: ["", ""]).configuration.backup.keep == 1)
-    }
-}
-
 @Suite struct ReloadedSettingsTests {
     @Test func eachValueOfTheFileIsInUseOrHasAReason() throws {
         var own = try load("", ["--max-txn-ops=9"])
@@ -192,7 +148,7 @@ private func member(_ file: String = "", others: [String] = [], applied: String 
             "cluster.initial-token = 'x'\nraft.pre-vote = false\nstorage.quota = '8GiB'\nlimits.max-txn-ops = 5",
             ["--max-txn-ops=9"])
         func unused() -> [String] {
-            SettingsInUse(own: own, applied: SettingsVersion(), announcements: []).unusedValues(of: latest, own: own)
+            SettingsInUse(own: own, applied: SettingsVersion()).unusedValues(of: latest, own: own)
                 .map { "\($0.key) \($0.obstacle?.rawValue ?? "")" }
         }
         #expect(unused().contains("storage.quota waits for SIGHUP"))

@@ -96,7 +96,7 @@ package nonisolated struct Moonraftpb_SettingValue: Sendable {
 
   package var value: String = String()
 
-  /// "default", a location in a file, a flag, a variable, "version N", or "the other members".
+  /// "default", a location in a file, a flag, a variable, or "version N".
   package var source: String = String()
 
   /// Diff and Apply: the value after the change. Show: a value of the member's file that is not in use.

@@ -139,12 +139,6 @@ package nonisolated struct Format_Hello: @unchecked Sendable {
     set {_uniqueStorage()._rates = newValue}
   }
 
-  /// The values of the sender's own file that could harm the cluster, as KEY=VALUE.
-  package var settings: [String] {
-    get {_storage._settings}
-    set {_uniqueStorage()._settings = newValue}
-  }
-
   /// The members that the sender's configuration asks for.
   package var wantedSize: UInt64 {
     get {_storage._wantedSize}
@@ -261,7 +255,7 @@ fileprivate nonisolated let _protobuf_package = "moonraft.format"
 
 nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Hello"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}purpose\0\u{3}cluster_id\0\u{3}member_id\0\u{3}target_id\0\u{1}name\0\u{3}peer_urls\0\u{3}product_version\0\u{4}\u{2}cluster_token\0\u{2}\u{2}members\0\u{3}rejection_code\0\u{3}rejection_message\0\u{1}incarnation\0\u{1}run\0\u{3}is_waiting\0\u{1}incarnations\0\u{3}supported_feature_level\0\u{3}membership_index\0\u{1}plugins\0\u{1}feeds\0\u{1}rates\0\u{4}\u{5}wanted_size\0\u{3}wanted_digest\0\u{3}is_stopping\0\u{3}asks_to_join\0\u{3}knows_leader\0\u{1}history\0\u{3}active_voters\0\u{1}concession\0\u{3}is_unused\0\u{3}is_damaged\0\u{3}max_feature_level\0\u{3}stopped_voters\0\u{4}\u{7}is_disk_full\0\u{4}\u{5}leader_priority\0\u{3}sync_microseconds\0\u{3}quorum_round_trip_microseconds\0\u{3}reached_voters\0\u{3}manual_move_term\0\u{2}\u{10}settings\0\u{c}\u{8}\u{1}\u{c}\u{a}\u{1}\u{c}\u{18}\u{3}\u{c}\u{17}\u{1}")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}purpose\0\u{3}cluster_id\0\u{3}member_id\0\u{3}target_id\0\u{1}name\0\u{3}peer_urls\0\u{3}product_version\0\u{4}\u{2}cluster_token\0\u{2}\u{2}members\0\u{3}rejection_code\0\u{3}rejection_message\0\u{1}incarnation\0\u{1}run\0\u{3}is_waiting\0\u{1}incarnations\0\u{3}supported_feature_level\0\u{3}membership_index\0\u{1}plugins\0\u{1}feeds\0\u{1}rates\0\u{4}\u{5}wanted_size\0\u{3}wanted_digest\0\u{3}is_stopping\0\u{3}asks_to_join\0\u{3}knows_leader\0\u{1}history\0\u{3}active_voters\0\u{1}concession\0\u{3}is_unused\0\u{3}is_damaged\0\u{3}max_feature_level\0\u{3}stopped_voters\0\u{4}\u{7}is_disk_full\0\u{4}\u{5}leader_priority\0\u{3}sync_microseconds\0\u{3}quorum_round_trip_microseconds\0\u{3}reached_voters\0\u{3}manual_move_term\0\u{c}\u{8}\u{1}\u{c}\u{a}\u{1}\u{c}\u{18}\u{3}\u{c}\u{17}\u{1}\u{c}F\u{1}\u{1}")
 
   fileprivate class _StorageClass {
     var _purpose: UInt64 = 0
@@ -284,7 +278,6 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
     var _plugins: [String] = []
     var _feeds: [String] = []
     var _rates: [String] = []
-    var _settings: [String] = []
     var _wantedSize: UInt64 = 0
     var _wantedDigest: UInt64 = 0
     var _isStopping: Bool = false
@@ -333,7 +326,6 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
       _plugins = source._plugins
       _feeds = source._feeds
       _rates = source._rates
-      _settings = source._settings
       _wantedSize = source._wantedSize
       _wantedDigest = source._wantedDigest
       _isStopping = source._isStopping
@@ -408,7 +400,6 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
         case 52: try { try decoder.decodeSingularUInt32Field(value: &_storage._quorumRoundTripMicroseconds) }()
         case 53: try { try decoder.decodeSingularUInt32Field(value: &_storage._reachedVoters) }()
         case 54: try { try decoder.decodeSingularUInt64Field(value: &_storage._manualMoveTerm) }()
-        case 70: try { try decoder.decodeRepeatedStringField(value: &_storage._settings) }()
         default: break
         }
       }
@@ -535,9 +526,6 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
       if _storage._manualMoveTerm != 0 {
         try visitor.visitSingularUInt64Field(value: _storage._manualMoveTerm, fieldNumber: 54)
       }
-      if !_storage._settings.isEmpty {
-        try visitor.visitRepeatedStringField(value: _storage._settings, fieldNumber: 70)
-      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -567,7 +555,6 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
         if _storage._plugins != rhs_storage._plugins {return false}
         if _storage._feeds != rhs_storage._feeds {return false}
         if _storage._rates != rhs_storage._rates {return false}
-        if _storage._settings != rhs_storage._settings {return false}
         if _storage._wantedSize != rhs_storage._wantedSize {return false}
         if _storage._wantedDigest != rhs_storage._wantedDigest {return false}
         if _storage._isStopping != rhs_storage._isStopping {return false}

@@ -4,14 +4,6 @@ import MoonraftBackup
 import MoonraftTOML
 
 extension LoadedConfiguration {
-    static let allowApplyKey = "cluster.allow-apply"
-
-    /// The lines with which this member tells the others the values that the ``Safeguard``s compare.
-    package var announcement: [String] {
-        let texts = configuration.texts
-        return (Safeguard.announcedKeys + [Self.allowApplyKey]).map { "\($0)=\(texts[$0] ?? "")" }
-    }
-
     /// Takes from a newer configuration what needs no restart.
     ///
     /// - Parameter isIncluded: narrows that down.
@@ -38,8 +30,7 @@ extension LoadedConfiguration {
             result.set(setting, try setting.value(toml: text, of: configuration.member.name), origin)
         }
         let folder = result.configuration.backup.directory
-        // Another member has resolved its path already.
-        if origin != .otherMembers, folder != configuration.backup.directory, !folder.isEmpty, !folder.hasPrefix("/"),
+        if folder != configuration.backup.directory, !folder.isEmpty, !folder.hasPrefix("/"),
             !PathResolver.resemblesURL(folder)
         {
             result.configuration.backup.directory = pathPrefix + folder

@@ -15,8 +15,6 @@ package struct LoadedConfiguration: Sendable {
         case flag(String)
         /// A version of the cluster's settings.
         case applied(UInt64)
-        /// A safeguard has replaced the member's own value.
-        case otherMembers
 
         package var description: String {
             switch self {
@@ -25,7 +23,6 @@ package struct LoadedConfiguration: Sendable {
             case .environment(let name): name
             case .flag(let spelling): spelling
             case .applied(let number): "version \(number)"
-            case .otherMembers: "the other members"
             }
         }
     }
@@ -406,7 +403,7 @@ package struct LoadedConfiguration: Sendable {
     /// An error about a setting, with the location of its value.
     package func failure(_ key: String, _ message: String) -> ConfigurationError {
         switch origin(of: key) {
-        case .standard, .applied, .otherMembers: ConfigurationError(message: "\(key): \(message)")
+        case .standard, .applied: ConfigurationError(message: "\(key): \(message)")
         case .file(let location): ConfigurationError(location: location, message: "\(key): \(message)")
         case .environment(let name): ConfigurationError(message: "\(name): \(message)")
         case .flag(let spelling): ConfigurationError(message: "\(spelling): \(message)")

@@ -25,10 +25,6 @@ extension NodeConfiguration {
         return compared
     }
 
-    func sharesArchive(with other: NodeConfiguration) -> Bool {
-        Self.normalized(path: backup.directory) == Self.normalized(path: other.backup.directory)
-    }
-
     /// Removes user, password and query from each URL in a text. A password can contain slashes, as the keys of AWS do.
     static func withoutCredentials(_ text: String) -> String {
         guard text.utf8.contains(UInt8(ascii: "@")) || text.utf8.contains(UInt8(ascii: "?")) else { return text }

@@ -1,5 +1,6 @@
 // Compares the settings in use with the member's file, and with a file that an operator wants to apply.
 
+import MoonraftBackup
 import MoonraftStateMachine
 import MoonraftTOML
 
@@ -145,14 +146,47 @@ extension SettingsInUse {
 
     /// A member deletes within seconds, and no rollback brings that back.
     private func deletions(by new: NodeConfiguration, through unnamedKeys: Set<String>) -> [String] {
-        var keys = unnamedKeys
-        if new.compaction.quotaPercent == 0 { keys.subtract(["storage.quota", "compaction.quota-retention"]) }
-        let makesBackups = configuration.backup.isEnabled && new.backup.isEnabled
-        let safeguards = Safeguard.ofStorage + (makesBackups ? Safeguard.ofBackups : [])
         let texts = new.texts
-        return safeguards.filter { !$0.covers(new, configuration) }.flatMap(\.keys).filter(keys.contains).map { key in
+        return new.keysThatKeepLess(than: configuration).filter(unnamedKeys.contains).map { key in
             "\(key) would return to \(texts[key] ?? ""), which can delete "
                 + (key.hasPrefix("backup.") ? "backups" : "history")
+        }
+    }
+}
+
+extension NodeConfiguration {
+    /// The settings because of which this configuration may delete history or backups that `old` keeps.
+    fileprivate func keysThatKeepLess(than old: NodeConfiguration) -> [String] {
+        var keys = compaction.automatic.keepsAll(of: old.compaction.automatic) ? [] : Compaction.automaticKeys
+        if compaction.quotaPercent > 0 {
+            if storage.quotaBytes ?? .max < old.storage.quotaBytes ?? .max { keys.append("storage.quota") }
+            if old.compaction.quotaPercent == 0 || compaction.quotaPercent < old.compaction.quotaPercent {
+                keys.append("compaction.quota-percent")
+            }
+            if compaction.quotaRetention < old.compaction.quotaRetention { keys.append("compaction.quota-retention") }
+        }
+        if backup.isEnabled, old.backup.isEnabled {
+            if backup.keep < old.backup.keep { keys.append("backup.keep") }
+            if keptSeconds < old.keptSeconds { keys += ["backup.interval", "backup.retention"] }
+        }
+        return keys
+    }
+
+    private var keptSeconds: Int64 { (try? BackupOptions(self).keptSeconds) ?? 0 }
+}
+
+extension NodeConfiguration.Compaction {
+    /// The mode gives the retention its meaning, so they never come from different places.
+    fileprivate static let automaticKeys = ["compaction.auto-mode", "compaction.auto-retention"]
+}
+
+extension NodeConfiguration.Compaction.Automatic {
+    fileprivate func keepsAll(of other: Self) -> Bool {
+        switch (self, other) {
+        case (.off, _): true
+        case (.periodic(let own), .periodic(let other)): own >= other
+        case (.revision(let own), .revision(let other)): own >= other
+        default: false
         }
     }
 }

@@ -1,14 +1,13 @@
-import MoonraftBackup
 import MoonraftStateMachine
 import MoonraftTOML
 import MoonraftText
 
-/// The settings of a running member: its own, overridden by those of the cluster, and corrected by the ``Safeguard``s. It is
-/// computed without any I/O, because that happens in a turn of the replica.
+/// The settings of a running member: its own, overridden by the version that the cluster has applied. It is computed without any
+/// I/O, because that happens in a turn of the replica.
 package struct SettingsInUse: Sendable {
     package private(set) var loaded: LoadedConfiguration
-    /// Before any correction. Members compare these values, so a wrong file stays visible although it does no harm.
-    package let intended: NodeConfiguration
+    /// What the member was told, even if it cannot use all of it. Members compare these values.
+    package private(set) var intended: NodeConfiguration
     /// The number of the applied version; 0 for none.
     package private(set) var version: UInt64 = 0
     /// Why the member does not use a value that it was given, as sentences.
@@ -18,73 +17,30 @@ package struct SettingsInUse: Sendable {
 
     package var configuration: NodeConfiguration { loaded.configuration }
 
-    /// - Parameter announcements: the ``LoadedConfiguration/announcement`` of each other member.
-    package init(own: LoadedConfiguration, applied: SettingsVersion, announcements: [[String]]) {
-        let allowsApply = own.configuration.cluster.allowsApply
-        // A restored copy must neither write the archive of its original, nor return to recipients that were replaced since.
-        var values = applied.values.filter { !applied.isRestored || !$0.key.hasPrefix("backup.") }
-        let origin = LoadedConfiguration.Origin.applied(applied.number)
-        var overridden = own
-        do {
-            overridden = try own.overridden(by: values, from: origin)
-            if allowsApply { version = applied.number }
-        } catch {
-            // With the quota or the retention of its file, this member could harm the others.
-            values = values.filter { (try? own.overridden(by: [$0.key: $0.value], from: origin)) != nil }
-            overridden = (try? own.overridden(by: values, from: origin)) ?? own
-            if allowsApply {
-                problems = ["A part of version \(applied.number) of the settings cannot be used: \(error)."]
-            }
+    package init(own: LoadedConfiguration, applied: SettingsVersion) {
+        loaded = own
+        intended = own.configuration
+        if own.configuration.cluster.allowsApply {
+            override(by: applied)
+            intended = configuration
+            if applied.isRestored { compareBackups(withRestored: applied) }
         }
-        loaded = allowsApply ? overridden : own
-        intended = allowsApply ? overridden.configuration : own.configuration
-
-        let others = announcements.compactMap { lines -> NodeConfiguration? in
-            let ignoresApplied = lines.contains("\(LoadedConfiguration.allowApplyKey)=false")
-            let announced = Self.values(in: lines).filter { ignoresApplied || values[$0.key] == nil }
-            return try? overridden.overridden(by: announced, from: .otherMembers).configuration
-        }
-        follow(others, in: Safeguard.ofStorage)
-        if intended.backup.isEnabled {
-            let writers = others.filter(\.backup.isEnabled)
-            follow(writers, in: Safeguard.ofBackups)
-            followEncryption(of: writers)
-        }
-        if allowsApply, applied.isRestored { compareBackups(withRestored: applied) }
         fitQuotaIntoMap(own)
     }
 
-    private static func values(in announcement: [String]) -> [String: String] {
-        var values: [String: String] = [:]
-        for key in Safeguard.announcedKeys {
-            values[key] = announcement.first { $0.hasPrefix(key + "=") }.map { String($0.dropFirst(key.count + 1)) }
+    private mutating func override(by applied: SettingsVersion) {
+        // A restored copy must neither write the archive of its original, nor return to recipients that were replaced since.
+        let values = applied.values.filter { !applied.isRestored || !$0.key.hasPrefix("backup.") }
+        let origin = LoadedConfiguration.Origin.applied(applied.number)
+        do {
+            loaded = try loaded.overridden(by: values, from: origin)
+            version = applied.number
+        } catch {
+            // With the quota or the retention of its file, this member could harm the others.
+            let usable = values.filter { (try? loaded.overridden(by: [$0.key: $0.value], from: origin)) != nil }
+            loaded = (try? loaded.overridden(by: usable, from: origin)) ?? loaded
+            problems = ["A part of version \(applied.number) of the settings cannot be used: \(error)."]
         }
-        return values
-    }
-
-    private mutating func follow(_ others: [NodeConfiguration], in safeguards: [Safeguard]) {
-        for safeguard in safeguards {
-            guard let chosen = safeguard.choose(configuration, others)?.texts else { continue }
-            let present = configuration.texts
-            guard safeguard.keys.contains(where: { chosen[$0] != present[$0] }) else { continue }
-            let values = chosen.filter { safeguard.keys.contains($0.key) }
-            loaded = (try? loaded.overridden(by: values, from: .otherMembers)) ?? loaded
-        }
-    }
-
-    /// One encrypted backup closes an archive to plain text. So the recipients of one archive never spread to a plain one.
-    private mutating func followEncryption(of others: [NodeConfiguration]) {
-        let encrypting = others.filter { !$0.backup.recipients.isEmpty }
-        if !intended.backup.recipients.isEmpty || encrypting.contains(where: intended.sharesArchive) {
-            follow(others, in: [Safeguard.ofRecipients])
-        } else if 2 * encrypting.count > others.count {
-            suspendBackups(because: "it has no backup.recipients, unlike the other members")
-        }
-    }
-
-    private mutating func suspendBackups(because reason: String) {
-        loaded.configuration.backup.directory = ""
-        encryptionProblem = "This member makes no backups, because \(reason)."
     }
 
     private mutating func compareBackups(withRestored applied: SettingsVersion) {
@@ -97,7 +53,8 @@ package struct SettingsInUse: Sendable {
             "The restored data has other values for \(keys.joined(separator: ", ")), which are not used until settings are applied again."
         )
         guard configuration.backup.recipients.isEmpty, !former.backup.recipients.isEmpty else { return }
-        suspendBackups(because: "they were encrypted before the restore")
+        loaded.configuration.backup.directory = ""
+        encryptionProblem = "This member makes no backups, because they were encrypted before the restore."
     }
 
     /// The map keeps the size that it got at the start, and a member stops if its map is full.

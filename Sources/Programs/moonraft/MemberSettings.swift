@@ -1,8 +1,7 @@
 // The owner of a running member's settings.
 //
-// Three threads bring changes: the main thread from the file, a turn from the log, and the peer loop from other members. Each
-// hands the result to the components before it goes on. So a member that has caught up with its cluster neither deletes
-// nor writes a backup by older settings.
+// Two threads bring changes: the main thread from the file, and a turn from the log. Each hands the result to the components
+// before it goes on. So a member that has caught up with its cluster neither deletes nor writes a backup by older settings.
 
 import MoonraftAPIOptions
 import MoonraftAdminWire
@@ -24,8 +23,6 @@ final class MemberSettings: Sendable {
         var fileProblem: String?
         var backupProblem: String?
         var applied: SettingsVersion
-        /// A member that is down keeps its last announcement.
-        var announcements: [MemberID: [String]] = [:]
         var inUse: SettingsInUse
         /// Grows with each change.
         var generation = 0
@@ -34,11 +31,6 @@ final class MemberSettings: Sendable {
 
         var problems: [String] {
             inUse.problems + [inUse.encryptionProblem, fileProblem, backupProblem].compactMap(\.self)
-        }
-
-        fileprivate func settings(with version: SettingsVersion) -> SettingsInUse {
-            SettingsInUse(
-                own: own, applied: version, announcements: announcements.sorted { $0.key < $1.key }.map(\.value))
         }
     }
 
@@ -50,7 +42,7 @@ final class MemberSettings: Sendable {
     init(_ loaded: LoadedConfiguration, _ node: Node) {
         self.node = node
         let applied = node.status.replicated.settings.withLock { $0.current }
-        let inUse = SettingsInUse(own: loaded, applied: applied, announcements: [])
+        let inUse = SettingsInUse(own: loaded, applied: applied)
         state = Mutex(State(own: loaded, latest: loaded, applied: applied, inUse: inUse))
         memberNames = Mutex(node.members.map(\.name))
         node.status.replicated.settingsHandler.set { [weak self] version in self?.update { $0.applied = version } }
@@ -72,25 +64,13 @@ final class MemberSettings: Sendable {
         state.withLock { state in
             let before = state.inUse.configuration
             change(&state)
-            state.inUse = state.settings(with: state.applied)
+            state.inUse = SettingsInUse(own: state.own, applied: state.applied)
             state.generation += 1
             if state.inUse.configuration != before { handler(state.inUse.configuration) }
         }
     }
 
-    /// - Parameter lines: empty from a member of release 0.6.
-    func received(_ lines: [String], from member: MemberID) {
-        let announcement = lines.isEmpty ? nil : lines
-        if state.withLock({ $0.announcements[member] }) != announcement {
-            update { $0.announcements[member] = announcement }
-        }
-    }
-
-    func setMembers(_ members: [Member]) {
-        memberNames.withLock { $0 = members.map(\.name) }
-        let removed = state.withLock { Set($0.announcements.keys) }.subtracting(members.map(\.id))
-        for member in removed { received([], from: member) }
-    }
+    func setMembers(_ members: [Member]) { memberNames.withLock { $0 = members.map(\.name) } }
 }
 
 extension MemberSettings: SettingsAdministration {
@@ -126,7 +106,7 @@ extension MemberSettings: SettingsAdministration {
             try proposed.check(on: state.own)
             var version = SettingsVersion()
             version.values = proposed.replicated
-            let new = state.settings(with: version)
+            let new = SettingsInUse(own: state.own, applied: version)
             report.values = state.inUse.changes(to: new.configuration).map(\.onTheWire)
             if !request.rollback { report.values += try new.remainingDifferences(from: proposed).map(\.onTheWire) }
             report.problems = new.problems + (request.force ? [] : risks(of: new, after: state.inUse, request))

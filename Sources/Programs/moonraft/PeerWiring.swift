@@ -56,7 +56,6 @@ final class PeerWiring: PeerLinks, PeerInbox {
         rates.setMembers(node.members.count)
         var identity = memberIdentity(settings)
         identity.plugins = plugins.fingerprints
-        identity.settings = loaded.announcement
         identity.run = .random(in: 1 ... .max)
         let transport = try PeerTransport(
             identity: identity, members: node.members, configuration: PeerConfiguration(settings, tls),
@@ -80,8 +79,6 @@ final class PeerWiring: PeerLinks, PeerInbox {
         agreement.changed(plugins)
         current?.setPlugins(plugins.fingerprints)
     }
-
-    func announceSettings() { current?.setSettings(memberSettings.current.own.announcement) }
 
     /// This member as its peers know it.
     func memberIdentity(_ settings: NodeConfiguration) -> PeerIdentity {
@@ -199,7 +196,6 @@ final class PeerWiring: PeerLinks, PeerInbox {
         agreement.reported(by: peer.memberID, name: peer.shownName, peer.plugins)
         feeds.received(peer.feeds, from: peer.memberID)
         rates.received(peer.rates, from: peer.memberID)
-        memberSettings.received(peer.settings, from: peer.memberID)
     }
 
     func note(_ level: PeerNoteLevel, _ text: String) {

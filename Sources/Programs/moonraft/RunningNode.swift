@@ -244,7 +244,6 @@ final class RunningNode {
             }
             if wanted != nil { state.own.reload(from: watch.loaded) { $0.scope == .member } }
         }
-        if isSignalled { peers.announceSettings() }
     }
 
     /// Keeps this member running while the quorum needs it, for `cluster.stop-wait` at most. A signal to stop ends the wait.

@@ -59,8 +59,7 @@ struct SettingsReporter {
 
     /// Flags are meant to override the file, and an edit is usually followed by its signal.
     private func isUnexpected(_ value: SettingDifference) -> Bool {
-        value.obstacle == .restart
-            || [.otherMembers, .applied(inUse.version)].contains(inUse.loaded.origin(of: value.key))
+        value.obstacle == .restart || inUse.loaded.origin(of: value.key) == .applied(inUse.version)
     }
 
     private func updateDiagnosis() {

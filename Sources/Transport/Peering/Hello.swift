@@ -151,9 +151,7 @@ extension PeerIdentity {
     /// Nil if a list is too long or a part is malformed.
     fileprivate init?(_ hello: Format_Hello) {
         guard hello.peerUrls.count <= Hello.maxURLs, let peerInfo = PeerInfo(hello),
-            [hello.plugins, hello.feeds, hello.rates, hello.settings].allSatisfy({
-                $0.count <= Hello.maxPlugins
-            })
+            [hello.plugins, hello.feeds, hello.rates].allSatisfy({ $0.count <= Hello.maxPlugins })
         else { return nil }
         self.init(
             clusterID: hello.clusterID, memberID: MemberID(hello.memberID), name: hello.name, peerURLs: hello.peerUrls,
@@ -161,7 +159,6 @@ extension PeerIdentity {
             plugins: hello.plugins)
         feeds = hello.feeds
         rates = hello.rates
-        settings = hello.settings
         run = hello.run
         asksToJoin = hello.asksToJoin
         self.peerInfo = peerInfo
@@ -178,7 +175,6 @@ extension PeerIdentity {
         hello.plugins = plugins
         hello.feeds = feeds
         hello.rates = rates
-        hello.settings = settings
         hello.asksToJoin = asksToJoin
     }
 }

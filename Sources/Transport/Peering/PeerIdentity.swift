@@ -23,8 +23,6 @@ package struct PeerIdentity: Sendable, Equatable {
     package var feeds: [String] = []
     /// The requests that this member's plugins have allowed in the last second. The transport only carries it.
     package var rates: [String] = []
-    /// The settings of this member's file that could harm the cluster. The transport only carries them.
-    package var settings: [String] = []
     /// A random number for each run of a process.
     package var run: UInt64 = 0
     /// Identifies its own data directory and those of the members that it knows.

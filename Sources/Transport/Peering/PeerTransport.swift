@@ -123,10 +123,6 @@ package final class PeerTransport: Sendable {
         withHub { hub in hub.updateIdentity { $0.rates = rates } }
     }
 
-    package func setSettings(_ settings: [String]) {
-        withHub { hub in hub.updateIdentity { $0.settings = settings } }
-    }
-
     /// Sends messages, or drops them (`PeerConfiguration.maxQueuedMessages`). They stay in order, except that some may
     /// overtake a backlog (`ControlLink`). On the event loop, outside of a channel's events, it sends them at once; on
     /// other threads it wakes the event loop at most once. Only one thread at a time may call this.

@@ -150,17 +150,29 @@ def test_one_member_with_an_old_file_does_no_harm(tmp_path):
     archive = tmp_path / "archive"
     with Cluster(tmp_path, 3, ["--backup.folder", str(archive), "--backup.interval=1s", "--backup.every-member"]) as cluster:
         odd, *others = cluster.list()
-        odd.flags = [*odd.flags, "--backup.keep=1", "--quota-backend-bytes", str(1 << 20)]
+        odd.flags = [*odd.flags, "--backup.keep=1"]
         recipient = age_key(tmp_path / "key")
         for member in others:
             member.flags = [*member.flags, "--backup.recipients", recipient]
         cluster.start()
-        odd.client.put(b"large", bytes(1_200_000))
         eventually(lambda: metric(odd, "moonraft_backup_successes_total") >= 1)
         before = set(archive.glob("*.db.age"))
         eventually(lambda: metric(odd, "moonraft_backup_successes_total") >= 3)
         assert before <= set(archive.glob("*.db.age")) and not list(archive.glob("*.db"))
         assert "backup.recipients differs" in findings(odd)
+
+
+def test_a_member_uses_its_own_file_until_settings_are_applied_and_doctor_names_the_differences(tmp_path):
+    own = {"storage.quota": "64MiB", "compaction.auto-retention": "7h", "compaction.quota-percent": "70", "compaction.quota-retention": "7"}
+    with Cluster(tmp_path, 3) as cluster:
+        odd, other, _ = cluster.list()
+        odd.flags = [*odd.flags, *("--%s=%s" % each for each in own.items())]
+        cluster.start().wait_leader()
+        text = findings(other)
+        assert [key for key in own if key + " differs" not in text] == []
+        assert (quota(odd), quota(other)) == (64 << 20, 2 << 30)
+        apply(other, "storage.quota = '1GiB'")
+        assert quota(odd) == 1 << 30 and "storage.quota differs" not in findings(other)
 
 
 @pytest.mark.long
