@@ -25,11 +25,6 @@ import Testing
         #expect(trio.checks == [])
     }
 
-    @Test mutating func aFileThatIsInvalidEverywhereIsFoundToo() {
-        for member in 1...3 { trio[member].fingerprints["The file"] = .with { $0.isInvalid = true } }
-        #expect(trio.texts == ["The file is invalid; the log says why."])
-    }
-
     @Test(arguments: [(1.0, [String]()), (-1.0, []), (1.1, ["1 s ahead"]), (-600.0, ["10 min behind"])])
     mutating func onlyTheClockThatDiffersFromTheOthersIsBlamed(offset: Double, expected: [String]) {
         for other in [1, 2] {

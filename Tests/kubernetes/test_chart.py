@@ -105,7 +105,7 @@ def test_an_installation_has_three_ready_members_within_30_seconds(release):
     assert "first version" in release.moonctl_as("web", "put", "/app/closed/a", "1", check=False)
 
 
-def test_an_upgrade_applies_changed_users_and_keeps_the_generated_secrets(release):
+def test_changed_users_can_be_applied_after_an_upgrade_that_keeps_the_generated_secrets(release):
     release.deploy(tls={"clients": {"source": "helm", "requireCertificates": True}})
     release.wait_for_size(3)
     generated = [("peer-tls", "tls.key"), ("server-tls", "tls.key"), ("root-tls", "tls.key"), ("user-root", "password")]
@@ -113,11 +113,12 @@ def test_an_upgrade_applies_changed_users_and_keeps_the_generated_secrets(releas
 
     release.deploy(auth={"prune": True, "users": {"batch": {"noPassword": True}}})
 
-    wait_until("the users are those of the values", lambda: release.moonctl("user", "list").split() == ["batch", "root"])
+    wait_until("the pod has the new file", lambda: "add user batch" in release.apply_users())
+    assert release.moonctl("user", "list").split() == ["batch", "root"]
     assert [release.secret(*entry) for entry in generated] == before
 
 
-def test_an_upgrade_renews_a_deleted_certificate_and_applies_a_changed_password(store):
+def test_an_upgrade_renews_a_deleted_certificate_and_keeps_a_changed_password(store):
     authority, key = store.secret("peer-tls", "ca.crt"), store.secret("peer-tls", "tls.key")
     store.kubectl("delete", "secret", f"{NAME}-peer-tls")
     store.kubectl("patch", "secret", f"{NAME}-user-web", "--patch", json.dumps({"stringData": {"password": "new"}}))
@@ -126,6 +127,7 @@ def test_an_upgrade_renews_a_deleted_certificate_and_applies_a_changed_password(
 
     assert store.secret("peer-tls", "ca.crt") == authority and store.secret("peer-tls", "tls.key") != key
     assert store.secret("user-web", "password") == "new"
+    wait_until("the pod has the new password", lambda: "set the password of user web" in store.apply_users())
     wait_until("the new password works", lambda: store.moonctl_as("web", "put", "/app/a", "1") == "OK\n")
     store.kubectl("delete", "pod", f"{NAME}-1")
     store.wait_for_size(3)

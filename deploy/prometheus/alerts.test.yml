@@ -511,6 +511,20 @@ tests:
               runbook_url: docs/operating/runbook.md#members-have-different-versions-or-settings
               summary: "a:2379 does not use a setting that it was given."
 
+  - name: MoonraftUsersDiffer waits for 15m
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="users-differ"}', values: '0x10 1x100'}
+    alert_rule_test:
+      - {eval_time: 24m, alertname: MoonraftUsersDiffer, exp_alerts: []}
+      - eval_time: 30m
+        alertname: MoonraftUsersDiffer
+        exp_alerts:
+          - exp_labels: {check: "users-differ", instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#members-have-different-files
+              summary: "The file of users of a:2379 differs from the cluster."
+
   - name: MoonraftVersionsDiffer waits for 6h
     interval: 1m
     input_series:

@@ -135,6 +135,14 @@ groups:
           summary: "{{ $labels.instance }} has other plugins than another member."
           runbook_url: docs/operating/runbook.md#members-have-different-files
 
+      - alert: MoonraftUsersDiffer
+        expr: moonraft_check_failing{check="users-differ"} == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The file of users of {{ $labels.instance }} differs from the cluster."
+          runbook_url: docs/operating/runbook.md#members-have-different-files
+
       - alert: MoonraftEvenVoters
         expr: moonraft_check_failing{check="even-voters"} == 1
         for: 1h

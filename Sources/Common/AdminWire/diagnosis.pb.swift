@@ -455,9 +455,6 @@ package nonisolated struct Moonraftpb_Fingerprint: Sendable {
   /// By aspect, such as "roles". The digest of a secret has 16 bits.
   package var digests: Dictionary<String,String> = [:]
 
-  /// The member cannot use the file.
-  package var isInvalid: Bool = false
-
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -1510,7 +1507,7 @@ nonisolated extension Moonraftpb_Link: SwiftProtobuf.Message, SwiftProtobuf._Mes
 
 nonisolated extension Moonraftpb_Fingerprint: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Fingerprint"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}label\0\u{1}digests\0\u{3}is_invalid\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}label\0\u{1}digests\0\u{c}\u{3}\u{1}")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1520,7 +1517,6 @@ nonisolated extension Moonraftpb_Fingerprint: SwiftProtobuf.Message, SwiftProtob
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularStringField(value: &self.label) }()
       case 2: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.digests) }()
-      case 3: try { try decoder.decodeSingularBoolField(value: &self.isInvalid) }()
       default: break
       }
     }
@@ -1533,16 +1529,12 @@ nonisolated extension Moonraftpb_Fingerprint: SwiftProtobuf.Message, SwiftProtob
     if !self.digests.isEmpty {
       try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: self.digests, fieldNumber: 2)
     }
-    if self.isInvalid != false {
-      try visitor.visitSingularBoolField(value: self.isInvalid, fieldNumber: 3)
-    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Moonraftpb_Fingerprint, rhs: Moonraftpb_Fingerprint) -> Bool {
     if lhs.label != rhs.label {return false}
     if lhs.digests != rhs.digests {return false}
-    if lhs.isInvalid != rhs.isInvalid {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -72,8 +72,8 @@ extension Setting {
         .string(
             "auth.users-file", \.auth.usersFile,
             """
-            A file of users and roles, as for `moonctl auth apply`. The members keep the cluster equal to it, and read it \
-            again when it or a password changes. If it enables authentication, a member serves no clients without.
+            A file of users and roles, as for `moonctl auth apply`. A cluster that has never had users gets them from it; \
+            afterwards doctor names differences. If it enables authentication, a member serves no clients without.
             """),
         .boolean(
             "auth.anonymous-status-and-keepalive", \.auth.allowsAnonymousStatusAndKeepAlive,

@@ -29,6 +29,7 @@ extension Replica {
             effects.logEvents.append(.pluginsProposed(set: activation.set, by: requester(of: entry, waiter)))
         case .pluginsDecided(let activation):
             effects.logEvents.append(.pluginsDecided(activation, name(activation.member)))
+        case .usersInitialized(let changes): effects.logEvents += changes.map { .usersChanged($0, by: .automatic) }
         case .authChanged(let change): effects.logEvents.append(.usersChanged(change, by: requester(of: entry, waiter)))
         case .compactionStarted(let revision, _):
             backend.schedule.reportWhenCompacted(revision: revision, by: requester(of: entry, waiter), now: now)

@@ -88,6 +88,8 @@ package enum ApplyEffect: Equatable, Sendable {
     case recordChanged
     /// Users or roles have changed, or authentication was enabled or disabled.
     indirect case authChanged(AuthChange)
+    /// The cluster has got its first users and roles.
+    case usersInitialized([AuthChange])
     /// The cluster's packages or sets of plugins, or the responses of members to an activation.
     case pluginsStored
     /// An activation begins: members check and load the set.

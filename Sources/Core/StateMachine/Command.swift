@@ -36,6 +36,7 @@
 //   36        Concede
 //   37        SettingsVersion
 //   38        NamedRecord
+//   39        InitialUsers
 //
 // An entry without bytes changes nothing. Requests are stored as the client sent them, after plugins have changed
 // them. Applying therefore decodes them in place and copies only what it keeps. An invalid entry results in an error,
@@ -100,6 +101,7 @@ package enum Command {
         case concede = 36
         case settings = 37
         case record = 38
+        case initialUsers = 39
     }
 
     /// Who created a command.

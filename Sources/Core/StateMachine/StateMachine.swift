@@ -178,6 +178,8 @@ package final class StateMachine {
         case .settings: ApplyResult(revision: store.currentRevision, effect: try settings.apply(command.body))
         case .record: ApplyResult(revision: store.currentRevision, effect: try namedRecords.apply(command.body))
         case .raiseFeatureLevel: try applyRaiseFeatureLevel(command.body)
+        case .initialUsers:
+            ApplyResult(revision: store.currentRevision, effect: .usersInitialized(try auth.initialize(command.body)))
         case .authenticate: try applyAuthenticate(command.body)
         case .importData: try applyImport(command.body, now: now)
         case .authEnable, .authDisable, .userAdd, .userDelete, .userChangePassword, .userGrantRole, .userRevokeRole,

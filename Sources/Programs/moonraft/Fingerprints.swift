@@ -1,13 +1,10 @@
 import FoundationEssentials
-import MoonraftAccounts
 import MoonraftAdminWire
 import MoonraftCryptography
 import MoonraftPluginRuntime
 import MoonraftSettings
 import MoonraftTLS
 import MoonraftText
-import MoonraftWire
-import Synchronization
 
 /// Describes the files in use that should be the same on all members, for `moonctl doctor`. Any thread.
 final class Fingerprints: Sendable {
@@ -18,7 +15,6 @@ final class Fingerprints: Sendable {
     private let tls: [(section: String, credentials: TLSCredentials?)]
     private let tokenKey: Moonraftpb_Fingerprint?
     private let requiresCertificates: Bool
-    private let users = Mutex<Moonraftpb_Fingerprint?>(nil)
 
     init(_ settings: NodeConfiguration, clients: TLSCredentials?, peers: TLSCredentials?) {
         tls = [("client-tls", clients), ("peer-tls", peers)]
@@ -31,7 +27,6 @@ final class Fingerprints: Sendable {
     /// - Parameter plugins: the lines of `PluginSet.fingerprints`.
     func all(plugins: [String]) -> [String: Moonraftpb_Fingerprint] {
         var all: [String: Moonraftpb_Fingerprint] = [:]
-        all["The file of users"] = users.withLock { $0 }
         all["The key for signed tokens"] = tokenKey
         all["The check of client certificates"] = .with { $0.label = requiresCertificates ? "enabled" : "disabled" }
         for (section, credentials) in tls {
@@ -54,22 +49,6 @@ final class Fingerprints: Sendable {
         return all
     }
 
-    /// The order, the comments and the paths in the file make no difference.
-    func usersLoaded(_ accounts: Accounts) {
-        let digests = [
-            "users": Self.digest(accounts.users.map { "\($0.key) \($0.value.roles.sorted())" }),
-            "roles": Self.digest(
-                accounts.roles.map { "\($0.key) \($0.value.map { Hex.encode($0.encoded) }.sorted())" }),
-            "passwords": Self.digest(
-                accounts.users.compactMap { name, user in user.password.map { "\(name) \($0)" } },
-                bytes: Self.secretBytes),
-            "enabled": accounts.isEnabled?.description ?? "", "prune": accounts.prunes.description,
-        ]
-        users.withLock { $0 = .with { $0.digests = digests } }
-    }
-
-    func usersFailed() { users.withLock { $0 = .with { $0.isInvalid = true } } }
-
     /// A member with only the public key agrees with those that have the private one.
     private static func tokenKey(_ setting: String) -> Moonraftpb_Fingerprint? {
         guard let options = try? TokenOptions(authToken: setting),
@@ -77,10 +56,10 @@ final class Fingerprints: Sendable {
             let bytes = FileManager.default.contents(atPath: path).map({ [UInt8]($0) })
         else { return nil }
         let key = PrivateKey(pem: bytes)?.publicKey ?? PublicKey(pem: bytes)
-        return .with { $0.digests = ["auth.token": digest([key?.pem ?? Hex.encode(bytes)], bytes: secretBytes)] }
+        return .with { $0.digests = ["auth.token": digest(ofSecret: key?.pem ?? Hex.encode(bytes))] }
     }
 
-    private static func digest(_ lines: [String], bytes: Int = publicBytes) -> String {
-        Hex.encode(HashFunction.sha256.hash(Array(lines.sorted().joined(separator: "\n").utf8)).bytes.prefix(bytes))
+    private static func digest(ofSecret text: String) -> String {
+        Hex.encode(HashFunction.sha256.hash(Array(text.utf8)).bytes.prefix(secretBytes))
     }
 }

@@ -84,7 +84,7 @@ final class RunningNode {
         node = try Node(options: options, report: report, fatal: fatal)
         events.open(as: node.memberID)
         let fingerprints = Fingerprints(settings, clients: tls?.credentials, peers: peerTLS.credentials.first)
-        users = try DeclaredUsers(settings.auth, node, fingerprints, logger: logger)
+        users = try DeclaredUsers(settings, node, logger: logger)
         memberSettings = MemberSettings(loaded, node)
         peers = try PeerWiring(node: node, settings: memberSettings, plugins: plugins.set, tls: peerTLS, logger: logger)
         let wiring = peers
@@ -225,6 +225,7 @@ final class RunningNode {
         survey?.repeatIfNeeded(watch.loaded.configuration)
         reloader.followVolumes()
         users?.follow { server.waitUntilCaughtUp(seconds: 1) }
+        settingsReporter.report(usersDifference: users?.difference)
     }
 
     /// Without a signal the file may be half written, so it must not change what the member stores or deletes.

@@ -57,6 +57,11 @@ struct SettingsReporter {
         return !changes.isEmpty || !unused.isEmpty || !problems.isEmpty
     }
 
+    func report(usersDifference: String?) {
+        guard options.diagnosis.facts.usersDifference != usersDifference else { return }
+        options.diagnosis.facts.usersDifference = usersDifference
+    }
+
     /// Flags are meant to override the file, and an edit is usually followed by its signal.
     private func isUnexpected(_ value: SettingDifference) -> Bool {
         value.obstacle == .restart || inUse.loaded.origin(of: value.key) == .applied(inUse.version)

@@ -363,7 +363,7 @@ final class ReplicaDriver {
             if change.kind == .authDisable { parts.tokens.removeAll() }
             events.append(.auth(revision: replica.machine.auth.revision))
             isAuthOutdated = true
-        case .usersImported:
+        case .usersImported, .usersInitialized:
             // The passwords may have changed.
             parts.tokens.removeAll()
             events.append(.auth(revision: replica.machine.auth.revision))

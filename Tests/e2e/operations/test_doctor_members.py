@@ -108,16 +108,13 @@ def test_the_shipped_configuration_allows_a_diagnosis_whose_events_survive_a_res
         member.kill()
 
 
-def test_one_member_has_other_users_authorities_plugins_and_another_token_key(tmp_path):
+def test_one_member_has_other_authorities_plugins_and_another_token_key(tmp_path):
     with Production(tmp_path, PATIENT) as cluster:
         odd = cluster.members[2]
         for member in cluster.members:
-            users, key = member.directory / "users.toml", member.directory / "token.key"
-            (member.directory / "password").write_text(password("root"))
-            users.write_text('# The file of %s\nenabled = true\n[[user]]\nname = "root"\nroles = ["root"]\npassword-file = "password"\n%s'
-                             % (member.name, '[[role]]\nname = "extra"\n' if member is odd else ""))
+            key = member.directory / "token.key"
             key.write_text(("b" if member is odd else "a") * 32)
-            member.flags += ["--auth.users-file", str(users), "--auth-token", "jwt,sign-method=HS256,priv-key=%s" % key]
+            member.flags += ["--auth-token", "jwt,sign-method=HS256,priv-key=%s" % key]
         both = tmp_path / "both.crt"
         both.write_text("".join(Path(each.path("ca.crt")).read_text() for each in (cluster.authority, Authority(tmp_path / "other"))))
         plugins = Plugins(tmp_path / "local")
@@ -125,8 +122,7 @@ def test_one_member_has_other_users_authorities_plugins_and_another_token_key(tm
         odd.flags += ["--trusted-ca-file", str(both), "--config", str(plugins.bind('[[plugin]]\nname = "look"\n'))]
 
         findings = doctor(cluster.spawn().members[0])["findings"]
-        users, key, authorities, plugin = [each["text"] for each in findings if each["check"] == "files-differ"]
-        assert users == "The file of users (roles) differs: variant 1 on m1 and m2; variant 2 on m3."
+        key, authorities, plugin = [each["text"] for each in findings if each["check"] == "files-differ"]
         assert key == "The key for signed tokens (auth.token) differs: variant 1 on m1 and m2; variant 2 on m3."
         assert "client-tls.trusted-ca-file differs" in authorities and authorities.count("SHA-256") == 3
         assert plugin == "The plugin look differs: none on m1 and m2; present on m3."

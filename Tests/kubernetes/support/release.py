@@ -73,6 +73,9 @@ class Release:
         """Runs moonctl in a pod, where it is root."""
         return self.kubectl("exec", pod, "--", "moonctl", *arguments, **options)
 
+    def apply_users(self):
+        return self.moonctl("auth", "apply", "/etc/moonraft-users/users.toml", check=False)
+
     def moonctl_as(self, user, *arguments, pod=None, **options):
         """Runs moonctl outside of the pods, with the generated CA and password, against the Service or one pod."""
         host = f"{pod}.{NAME}-peers.{self.namespace}.svc" if pod else self.service

@@ -53,7 +53,8 @@ tls:
     # Accepts only clients with a certificate of the same CA.
     requireCertificates: false
 
-# Users and roles. The members apply them before they serve a client, and whenever they or a password change.
+# Users and roles. A new cluster gets them before it serves a client. After a change of them or of a password, run
+#   kubectl exec FULLNAME-0 -- moonctl auth apply /etc/moonraft-users/users.toml
 auth:
   # Enables authentication. With false, the members leave users, roles and authentication as they are.
   enabled: true

@@ -12,7 +12,7 @@ extension Entry {
             .pluginChunk, .pluginSet, nil:
             true
         case .memberUpdate, .memberURLs, .pluginActivate, .pluginVote, .pluginConclude, .importData, .beginHistory,
-            .raiseFeatureLevel, .concede, .settings, .record:
+            .raiseFeatureLevel, .concede, .settings, .record, .initialUsers:
             false
         }
     }

@@ -137,7 +137,7 @@ extension Command.Kind {
             .root
         case .pluginChunk, .pluginSet, .pluginActivate, .settings: .root
         // Only members propose these, with origin `core`.
-        case .pluginVote, .pluginConclude, .pluginLogin, .record: .root
+        case .pluginVote, .pluginConclude, .pluginLogin, .record, .initialUsers: .root
         }
     }
 }

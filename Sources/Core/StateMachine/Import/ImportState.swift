@@ -42,7 +42,7 @@ extension Command.Kind {
         switch self {
         case .put, .deleteRange, .txn, .compact, .leaseGrant, .leaseRevoke, .leaseCheckpoint, .authEnable, .authDisable,
             .userAdd, .userDelete, .userChangePassword, .userGrantRole, .userRevokeRole, .roleAdd, .roleDelete,
-            .roleGrantPermission, .roleRevokePermission:
+            .roleGrantPermission, .roleRevokePermission, .initialUsers:
             true
         default: false
         }

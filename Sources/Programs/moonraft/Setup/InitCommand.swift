@@ -22,8 +22,8 @@ struct InitCommand: ParsableCommand {
 
     private static func usersFile(rootHash: String) -> String {
         """
-        # The members keep these users as they are here, so give all of them the same file. Other users, such as those of
-        # "moonctl user add", stay.
+        # The first users of the cluster. A later change of this file takes effect with "moonctl auth apply". Other users,
+        # such as those of "moonctl user add", stay.
         enabled = true
 
         [[user]]

@@ -127,6 +127,8 @@ extension Serving {
     fileprivate func admits(_ method: Method?, from peer: PeerAddress) -> Bool {
         // These members still have their users, and the operator needs to learn what is wrong with them.
         if self == .stalled || self == .otherHistory { return method == .diagnose || method == .emergencyDiagnose }
+        // A cluster that has users but no root cannot enable authentication until the operator has added one.
+        if self == .awaitingUsers, peer.isAdminSocket, method?.service == Method.userAdd.service { return true }
         guard level != .nothing, let method, method.isAdministration else { return false }
         // Everybody is an administrator while authentication is off.
         return self != .awaitingUsers || peer.isAdminSocket || [.healthCheck, .healthWatch, .status].contains(method)

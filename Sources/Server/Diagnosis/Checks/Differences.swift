@@ -18,9 +18,6 @@ extension [Moonraftpb_MemberDiagnosis] {
     }
 
     private func compareFingerprints(of subject: String) -> [Symptom] {
-        let invalid = filter { $0.fingerprints[subject]?.isInvalid == true }.map(\.name)
-        guard invalid.isEmpty else { return [Symptom("\(subject) is invalid; the log says why.", members: invalid)] }
-
         let all = compactMap { $0.fingerprints[subject]?.digests }
         // A later release may add aspects, so only those count that all members know.
         let aspects = (all.first ?? [:]).keys.sorted().filter { aspect in

@@ -341,7 +341,17 @@ extension Topic {
                             "MoonraftPluginsDiffer", .warning, for: "15m",
                             "max without (member) (moonraft_plugin_differences) > 0",
                             summary: "{{ $labels.instance }} has other plugins than another member.")
-                    ])
+                    ]),
+                Check(
+                    name: "users-differ", severity: .warning,
+                    advice: "If the file is right, apply it with `moonctl auth apply`. Otherwise correct the file.",
+                    detector: .member { member in member.facts.usersDifference.map { [Symptom($0)] } ?? [] },
+                    alerts: [
+                        Alert(
+                            "MoonraftUsersDiffer", .warning, for: "15m",
+                            #"moonraft_check_failing{check="users-differ"} == 1"#,
+                            summary: "The file of users of {{ $labels.instance }} differs from the cluster.")
+                    ]),
             ]),
         Topic(
             title: "The number of voters is even",

@@ -65,9 +65,8 @@ extension Incident {
         case .refused: [.settings]
         case .failed(_, .compacted, _): [.compaction, .settings]
         case .failed(_, .policy, _): [.activation, .settings, .users]
-        // A new leader applies its own file of users.
         case .failed(_, .permissionDenied, _), .failed(_, .authenticationFailed, _), .failed(_, .invalidToken, _):
-            [.activation, .settings, .users, .election]
+            [.activation, .settings, .users]
         case .failed where cause.tolerance == .never: [.activation, .settings, .alarm, .membership]
         case .failed, .slow:
             [.activation, .settings, .alarm, .membership, .election, .compaction, .repair, .link, .pause]

@@ -16,6 +16,8 @@ package struct MemberSample {
         package var openPeerURLs: [String] = []
         /// A sentence for each value that the member was given, but does not use yet or cannot use.
         package var unusedSettings: [String] = []
+        /// How the member's file of users differs from the cluster's users, as a sentence.
+        package var usersDifference: String?
 
         package init() {}
     }
