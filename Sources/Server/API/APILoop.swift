@@ -25,12 +25,12 @@ final class APILoop {
     private let sinks: SinkService
     private let timers: TimerService?
     private let expiries: ExpiryService?
-    private let console: ConsoleFeed?
+    private let console: ConsoleViewers?
 
     /// - Parameter console: nil while the console is switched off.
     init(
         _ context: LoopContext, _ gate: PolicyGate?, _ rangeThread: RangeThread, _ passwords: PasswordThread,
-        _ console: ConsoleFeed?, _ collector: MetricsCollector, _ admin: PluginAdministration?,
+        _ console: ConsoleViewers?, _ collector: MetricsCollector, _ admin: PluginAdministration?,
         _ reporter: MemberReporter, _ sessions: EmergencySessions
     ) {
         let eventLoop = context.loop.eventLoop

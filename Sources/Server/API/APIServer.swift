@@ -28,7 +28,6 @@ package final class APIServer: Sendable {
     private let rangeThread: RangeThread
     private let passwords: PasswordThread
     private let policy: PolicyEngine?
-    private let console: ConsoleFeed?
     private let monitor: Monitor
     private let metricsServer = Mutex<RPCServer?>(nil)
 
@@ -69,11 +68,8 @@ package final class APIServer: Sendable {
         let collector = MetricsCollector(
             node: node, options: options, policy: policy, sharedCounters: sharedCounters,
             peers: peers)
-        let console =
-            options.http.hasConsole
-            ? ConsoleFeed(node: node, options: options, policy: policy, collector: collector) : nil
-        self.console = console
-        monitor = Monitor(node: node, options: options, collector: collector)
+        monitor = Monitor(node: node, options: options, policy: policy, collector: collector)
+        let console = options.http.hasConsole ? monitor.consoles : nil
         let holdings = HoldingsReporter(node: node, collector: collector)
         let reporter = MemberReporter(member: node.options.name, policy, monitor, holdings, options.settings)
         let sessions = EmergencySessions()
@@ -177,7 +173,6 @@ package final class APIServer: Sendable {
         }
         // The waits for the window end one round later.
         for served in services { try served.eventLoop.submit {}.wait() }
-        console?.stop()
         monitor.stop()
         rangeThread.stop()
         passwords.stop()

@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from accounts import password
 from certificates import Authority
 from cluster import Cluster
 from gateway import ask

@@ -6,7 +6,7 @@ import MoonraftPluginHost
 import MoonraftThreads
 
 /// Runs each read of an ``AuditTail`` on a separate thread. While a read hangs, the console gets no records, but it
-/// still gets all other data. Confined to the thread of the feed.
+/// still gets all other data. Confined to the monitor's thread.
 final class AuditFollower {
     private static let maxWait: Duration = .milliseconds(250)
 

@@ -6,7 +6,7 @@ import MoonraftAuditSearch
 import MoonraftPluginHost
 import MoonraftWire
 
-/// Builds the messages of `Console.Activity`. Confined to the thread of the feed.
+/// Builds the messages of `Console.Activity`. Confined to the monitor's thread.
 final class ConsoleActivity {
     /// Decisions and lines that a new viewer gets.
     private static let keptDecisions = 100

@@ -9,23 +9,23 @@ import MoonraftStateMachine
 final class ConsoleCall: CallHandler, ReviewedStream {
     private let path: RequestPath
     /// Nil while the console is switched off.
-    private let feed: ConsoleFeed?
+    private let viewers: ConsoleViewers?
     private let method: Method
     private var hasRequest = false
     private var isClosed = false
-    private var viewer: ConsoleFeed.ViewerID?
+    private var viewer: ConsoleViewers.ViewerID?
     private var caller: Caller?
 
-    init(_ path: RequestPath, _ feed: ConsoleFeed?, _ method: Method) {
+    init(_ path: RequestPath, _ viewers: ConsoleViewers?, _ method: Method) {
         self.path = path
-        self.feed = feed
+        self.viewers = viewers
         self.method = method
     }
 
     func received(_ message: UnsafeRawBufferPointer, _ call: ServerCall) {
         guard !hasRequest else { return }
         hasRequest = true
-        guard let feed else { return call.finish(.consoleIsOff) }
+        guard let viewers else { return call.finish(.consoleIsOff) }
         // Only administrators see what other clients do.
         let checks: [AdmissionCheck] = method == .consoleActivity ? .message + [.administrator] : .message
         path.admit(call, method, message, checks: checks) { [self] request, rejection, _ in
@@ -33,15 +33,15 @@ final class ConsoleCall: CallHandler, ReviewedStream {
             request.trail?.completed(.ok)
             caller = request.caller
             path.accessReview?.add(self, call, admittedAs: caller)
-            follow(feed, call)
+            follow(viewers, call)
         }
     }
 
-    private func follow(_ feed: ConsoleFeed, _ call: ServerCall) {
+    private func follow(_ viewers: ConsoleViewers, _ call: ServerCall) {
         if isClosed { return }
         let back = LoopContinuation(on: call.loop) { [weak self] (message: [UInt8]) in self?.send(message, call) }
         let loop = path.context.loop
-        viewer = feed.join(method == .consoleActivity ? .activity : .statistics) { message in
+        viewer = viewers.join(method == .consoleActivity ? .activity : .statistics) { message in
             loop.eventLoop.execute { loop.batch { back.body(message) } }
         }
         if viewer == nil {
@@ -77,7 +77,7 @@ final class ConsoleCall: CallHandler, ReviewedStream {
     func closed(_ call: ServerCall) {
         isClosed = true
         path.accessReview?.remove(call)
-        if let viewer { feed?.leave(viewer) }
+        if let viewer { viewers?.leave(viewer) }
         viewer = nil
     }
 }

@@ -9,7 +9,7 @@ import MoonraftRPC
 import MoonraftStateMachine
 import MoonraftWire
 
-/// Builds the messages of `Console.Figures`. Confined to one thread.
+/// Turns the monitor's samples into the message of `Console.Figures`, which diagnoses also carry. Confined to its thread.
 struct ConsoleStatistics {
     private let node: Node
     private let options: APIOptions

@@ -6,12 +6,13 @@ import MoonraftDisk
 import MoonraftMetrics
 import MoonraftNode
 import MoonraftPeering
+import MoonraftPluginHost
 import MoonraftRPC
 import MoonraftThreads
 import NIOCore
 import Synchronization
 
-/// Samples this member on a thread of its own, which owns its ``MemberRecord``, and reports on it.
+/// Samples this member on a thread of its own, which owns its ``MemberRecord``, and reports on it to diagnoses and consoles.
 final class Monitor: Sendable {
     private struct Query {
         let request: Moonraftpb_DiagnoseRequest
@@ -27,18 +28,22 @@ final class Monitor: Sendable {
     private static let timeout = TimeAmount.seconds(3)
     private static let maxQueries = 64
 
+    let consoles: ConsoleViewers
     private let node: Node
     private let options: APIOptions
+    private let policy: PolicyEngine?
     private let collector: MetricsCollector
     /// Nil only wakes the thread.
     private let queries = Mailbox<Query?>(capacity: maxQueries)
     private let isStopping = Atomic(false)
     private let thread = Mutex<OwnedThread?>(nil)
 
-    init(node: Node, options: APIOptions, collector: MetricsCollector) {
+    init(node: Node, options: APIOptions, policy: PolicyEngine?, collector: MetricsCollector) {
         self.node = node
         self.options = options
+        self.policy = policy
         self.collector = collector
+        consoles = ConsoleViewers { [queries] in _ = queries.offer(nil) }
     }
 
     func start() { thread.withLock { $0 = OwnedThread(name: "monitor") { [self] in run() } } }
@@ -76,8 +81,10 @@ final class Monitor: Sendable {
     private func run() {
         var record = MemberRecord(annotations: options.diagnosis.annotations)
         var statistics = ConsoleStatistics(node: node, options: options, peers: collector.peers)
+        let activity = ConsoleActivity(policy: policy)
         var sampledAt = Instant.distantPast
         var checkedAt = Instant.distantPast
+        var activityAt = Instant.distantPast
         var loops: [LoopStatistics] = []
         var waiting: [Query?] = []
         while !isStopping.load(ordering: .acquiring) {
@@ -88,6 +95,7 @@ final class Monitor: Sendable {
                 sampledAt = .now
                 record.add(sample, at: sampledAt, time: secondsSince1970())
                 statistics.update(loops, now: sampledAt)
+                consoles.deliver(.statistics, toNew: false) { statistics.latest }
             }
             if sampledAt - checkedAt >= Self.checkInterval {
                 checkedAt = sampledAt
@@ -103,11 +111,26 @@ final class Monitor: Sendable {
                 query.promise.succeed(.with { $0.diagnosis = report(query.request, record, statistics, loops) })
             }
             waiting.removeAll()
+            consoles.deliver(.statistics, toNew: true) { statistics.latest }
+            // This comes last, because the disk of the audit records can delay it.
+            send(activity, isDue: exchange(&activityAt, with: sampledAt) != sampledAt)
             queries.take(into: &waiting, deadline: sampledAt + Self.interval)
         }
         var rest: [Query?] = []
         queries.takeAll(into: &rest)
         for case let query? in waiting + rest { query.promise.succeed(.with { $0.problem = "it stops" }) }
+    }
+
+    private func send(_ activity: ConsoleActivity, isDue: Bool) {
+        guard consoles.isWatched(.activity) else { return activity.end() }
+        if isDue {
+            activity.update()
+            consoles.deliver(.activity, toNew: false) { activity.changes }
+        }
+        consoles.deliver(.activity, toNew: true) {
+            activity.begin()
+            return activity.everything
+        }
     }
 
     private func sample() -> (MemberSample, [LoopStatistics]) {
