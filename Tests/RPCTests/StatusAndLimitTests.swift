@@ -38,15 +38,8 @@ import Testing
         var limits = ConnectionLimits()
         var keepalive = KeepaliveLimits()
         limits.maxConcurrentStreams = 1
-        limits.streamWindowBytes = 2
-        limits.connectionWindowBytes = 3
-        limits.unreadBytes = 4
-        limits.headerListBytes = 5
-        limits.streamResetBurst = 6
-        limits.streamResetsPerSecond = 7
-        limits.controlFrameBurst = 8
-        limits.controlFramesPerSecond = 9
-        limits.handshakeTimeout = .milliseconds(1100)
+        limits.unreadBytes = 2
+        limits.headerListBytes = 3
         limits.requestTimeout = .milliseconds(2200)
         limits.idleTimeout = .milliseconds(3300)
         limits.drainTimeout = .milliseconds(4400)
@@ -55,17 +48,12 @@ import Testing
         keepalive.timeout = .milliseconds(7700)
         let made = RPCServerConfiguration(limits, keepalive, requestBytes: 256 << 10, streamBufferBytes: 400)
 
-        let numbers = [
-            made.maxConcurrentStreams, made.initialWindowBytes, made.connectionWindowBytes,
-            made.maxBufferedBytesPerConnection, made.maxHeaderListBytes, made.maxResetBurst, made.resetsPerSecond,
-            made.maxControlFrameBurst, made.controlFramesPerSecond,
-        ]
-        #expect(numbers == Array(1...9))
+        #expect([made.maxConcurrentStreams, made.maxBufferedBytesPerConnection, made.maxHeaderListBytes] == [1, 2, 3])
         let times = [
-            made.handshakeTimeout, made.requestReceiveTimeout, made.idleTimeout, made.drainTimeout,
+            made.requestReceiveTimeout, made.idleTimeout, made.drainTimeout,
             made.keepaliveMinInterval, made.keepaliveInterval, made.keepaliveTimeout,
         ]
-        #expect(times == (1...7).map { TimeAmount.milliseconds($0 * 1100) })
+        #expect(times == (2...7).map { TimeAmount.milliseconds($0 * 1100) })
         #expect(made.writeBufferHighWaterBytes == 400 && made.writeBufferLowWaterBytes == 100)
         // etcd allows 512 KiB more than the request, and Base64 needs a third more than that.
         #expect(made.maxReceiveMessageBytes == 768 << 10 && made.maxHTTPBodyBytes > 1 << 20)

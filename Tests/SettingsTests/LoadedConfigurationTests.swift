@@ -193,7 +193,6 @@ func failure(
         _ = try load(nil, ["--heartbeat-interval=100", "--election-timeout=500"])
         #expect(failure(nil, ["--heartbeat-interval=100", "--election-timeout=499"]).contains("at least as 5 times"))
         _ = try load("[storage]\nmap-size = \"1GiB\"\nquota = \"1GiB\"", [])
-        _ = try load("[transport]\nconnection-window = \"1MiB\"\nstream-window = \"1MiB\"", [])
     }
 
     @Test func aSegmentSizeThatTheLogWouldRejectIsRejectedAtOnce() throws {

@@ -81,7 +81,6 @@ import Testing
         let cases: [([String], String)] = [
             (["--max-request-bytes=1MiB", "--storage.wal-segment-size=1088KiB"], "no error"),
             (["--max-request-bytes=1048577", "--storage.wal-segment-size=1088KiB"], "must be 64KiB more than"),
-            (["--transport.stream-window=100001", "--transport.connection-window=100000"], "must be at least"),
             (["--auto-compaction-retention=1", "--auto-compaction-mode=revision"], "no error"),
             (["--name=m0", "--initial-advertise-peer-urls=http://h:1", "--initial-cluster=\(crowd)"], "no error"),
             (["--listen-client-urls=unix:///" + String(repeating: "x", count: 106)], "no error"),

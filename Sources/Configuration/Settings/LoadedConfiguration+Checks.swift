@@ -217,10 +217,6 @@ extension LoadedConfiguration {
                 it raises the NOSPACE alarm
                 """)
         }
-        let limits = configuration.transport.connection
-        guard limits.connectionWindowBytes >= limits.streamWindowBytes else {
-            throw failure("transport.connection-window", "must be at least transport.stream-window")
-        }
         if request > 10 << 20 {
             warnings.append(
                 "limits.max-request-bytes is \(SettingText.text(size: request)), more than the recommended 10MiB")

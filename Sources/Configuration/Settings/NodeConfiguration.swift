@@ -89,7 +89,6 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var skipsAddressCheck = false
         package var dialTimeout = Duration(PeerConfiguration().connectTimeout)
         /// Longest time without progress.
-        package var snapshotTimeout = Duration(PeerConfiguration().snapshotIdleTimeout)
         /// The limit for one transfer, in bytes per second.
         package var snapshotRate = PeerConfiguration().snapshotBytesPerSecond
     }

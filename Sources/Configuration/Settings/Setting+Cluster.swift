@@ -111,11 +111,6 @@ extension Setting {
             """
             Timeout for connecting to another member. The connection is then retried.
             """),
-        .duration(
-            "peers.snapshot-timeout", \.peers.snapshotTimeout, in: .seconds(1)...(.seconds(3600)),
-            """
-            Time without progress after which a snapshot transfer is aborted. The next one continues it.
-            """),
         .size(
             "peers.snapshot-rate", \.peers.snapshotRate, in: (1 << 20)...(1 << 40),
             """

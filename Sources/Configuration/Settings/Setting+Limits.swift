@@ -88,17 +88,6 @@ extension Setting {
             Calls that may be open on one connection. etcd allows any number; this bounds the memory one client can take.
             """),
         .size(
-            "transport.stream-window", \.transport.connection.streamWindowBytes, in: 65_535...(1 << 30),
-            """
-            HTTP/2 flow control window of one call: the request bytes that a client may send before the node reads \
-            them. It grows for a larger request once there is memory for that, so a high value weakens limits.memory.
-            """),
-        .size(
-            "transport.connection-window", \.transport.connection.connectionWindowBytes, in: 65_535...(1 << 30),
-            """
-            HTTP/2 flow control window of one connection; at least transport.stream-window.
-            """),
-        .size(
             "transport.unread-bytes", \.transport.connection.unreadBytes, in: (1 << 20)...(16 << 30),
             """
             Response bytes that one connection may leave unread. Large reads wait while half of this limit is used. \
@@ -108,37 +97,6 @@ extension Setting {
             "transport.header-list-size", \.transport.connection.headerListBytes, in: (4 << 10)...(16 << 20),
             """
             Decoded size of the headers of one request. The default allows large tokens but no compression bomb.
-            """),
-        .integer(
-            "transport.stream-reset-burst", \.transport.connection.streamResetBurst, in: 1...1_000_000, unit: "resets",
-            """
-            Burst of calls that a client may cancel within 100 ms and before any response. Calls that got a response \
-            or had to wait do not count. A connection that exceeds the limit is closed (HTTP/2 rapid reset).
-            """),
-        .integer(
-            "transport.stream-reset-rate", \.transport.connection.streamResetsPerSecond, in: 1...1_000_000,
-            unit: "resets per second",
-            """
-            Rate at which transport.stream-reset-burst refills. Unused rate carries over for up to a minute.
-            """),
-        .integer(
-            "transport.control-frame-burst", \.transport.connection.controlFrameBurst, in: 16...1_000_000,
-            unit: "frames",
-            """
-            Burst of PING, SETTINGS, PRIORITY, WINDOW_UPDATE and empty or tiny DATA frames. A connection that exceeds \
-            the limit is closed as a flood.
-            """),
-        .integer(
-            "transport.control-frame-rate", \.transport.connection.controlFramesPerSecond, in: 1...1_000_000,
-            unit: "frames per second",
-            """
-            Rate at which transport.control-frame-burst refills.
-            """),
-        .duration(
-            "transport.handshake-timeout", \.transport.connection.handshakeTimeout,
-            in: .milliseconds(100)...(.seconds(600)),
-            """
-            Time in which a new connection must send its HTTP/2 preface or its first HTTP/1.1 request head.
             """),
         .duration(
             "transport.request-timeout", \.transport.connection.requestTimeout,

@@ -240,7 +240,6 @@ extension PeerConfiguration {
         versionPage = ProductVersion.json
         let peers = settings.peers
         connectTimeout = TimeAmount(peers.dialTimeout)
-        snapshotIdleTimeout = TimeAmount(peers.snapshotTimeout)
         snapshotBytesPerSecond = peers.snapshotRate
         maxSnapshotBytes = UInt64(settings.storage.mapBytes)
         // An append holds entries of up to 1 MiB in total, or one larger entry. The same applies to a forwarded

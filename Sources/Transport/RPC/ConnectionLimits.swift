@@ -6,23 +6,10 @@ package struct ConnectionLimits: Equatable, Sendable {
     /// Open streams per connection. etcd allows 2^32−1. This is far more than a client library opens, and still limits
     /// what one connection can cost.
     package var maxConcurrentStreams = 65_536
-    /// Receive window of each stream in bytes. It grows to the size of a larger request once there is memory for that.
-    package var streamWindowBytes = 64 << 10
-    /// Receive window of each connection in bytes.
-    package var connectionWindowBytes = 4 << 20
     /// Response bytes that a connection's client has not read.
     package var unreadBytes = 64 << 20
     /// Size of the headers of one request (RFC 9113, section 6.5.2). It has room for large tokens.
     package var headerListBytes = 64 << 10
-    /// Calls that a client may cancel before any response: at once, and per second after that. No ordinary client
-    /// cancels a thousand calls per second on one connection.
-    package var streamResetBurst = 3_000
-    package var streamResetsPerSecond = 1_000
-    /// Control frames that a client may send: at once, and per second after that.
-    package var controlFrameBurst = 10_000
-    package var controlFramesPerSecond = 5_000
-    /// Time for a new connection to send its preface, or a complete HTTP/1 request head.
-    package var handshakeTimeout = Duration.seconds(10)
     /// Time from the head of a request to its complete message.
     package var requestTimeout = Duration.seconds(120)
     /// A connection without a call for this long is closed. Zero means never.

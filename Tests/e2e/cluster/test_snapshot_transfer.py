@@ -169,7 +169,7 @@ def test_leader_killed_while_it_sends(cluster, prefix):
 @pytest.mark.parametrize("fault", ["frozen", "cut off"])
 @pytest.mark.long
 def test_a_leader_that_falls_silent_while_it_sends_does_not_stop_all_writes(cluster, whole, prefix, fault):
-    """The receiver used to wait for it until `peers.snapshot-timeout`, 30 s, and rejected the new leader's snapshot."""
+    """The receiver used to wait for it for 30 s, and rejected the new leader's snapshot."""
     victim, leader = fall_behind(cluster, prefix)
     other = next(member for member in cluster.serving() if member is not leader)
     logged = len(victim.log_text())

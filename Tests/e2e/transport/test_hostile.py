@@ -44,8 +44,6 @@ def serves(server):
 def strict(tmp_path_factory, binary):
     """A member with tiny limits."""
     member = Server(tmp_path_factory.mktemp("strict"), flags=[
-        "--transport.stream-reset-burst", "20", "--transport.stream-reset-rate", "1",
-        "--transport.control-frame-burst", "40", "--transport.control-frame-rate", "1",
         "--transport.header-list-size", "4KiB", "--transport.unread-bytes", "1MiB"]).start()
     yield member
     serves(member)
@@ -168,18 +166,22 @@ def ended(connection):
 
 
 @pytest.mark.moonraft
-def test_floods_end_the_connection_at_the_configured_limits(strict):
+def test_floods_end_the_connection(server):
     def cancel(connection, count):
         for _ in range(count):
             connection.send(frame(RST_STREAM, 0, connection.open("/etcdserverpb.Watch/Watch"), b"\0\0\0\x08"))
-    with h2raw.Connection(strict.address) as connection:
-        cancel(connection, 15)
-        assert connection.unary(RANGE, b"\x0a\x01k")["grpc-status"] == "0"
-        connection.send(frame(0x42, 0, 0, b"unknown") * 100)
-        assert ended(connection), "a hundred frames without a meaning went through"
-    with h2raw.Connection(strict.address) as connection:
-        cancel(connection, 30)
-        assert ended(connection), "thirty cancelled calls went through"
+
+    def flood(send):
+        with h2raw.Connection(server.address) as connection:
+            send(connection, 1000)
+            assert connection.unary(RANGE, b"\x0a\x01k")["grpc-status"] == "0"
+            try:
+                send(connection, 100_000)
+            except ConnectionError:
+                return
+            assert ended(connection)
+    flood(cancel)
+    flood(lambda connection, count: connection.send(frame(0x42, 0, 0, b"unknown") * count))
 
 
 @pytest.mark.moonraft

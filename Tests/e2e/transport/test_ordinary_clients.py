@@ -1,7 +1,6 @@
 """What protects the server from hostile clients leaves ordinary ones alone, however many calls they make at once.
 
-Method: clients that do what Kubernetes, CoreDNS, the Go client and proxies do, in numbers beyond those of the field, or
-against budgets of a few frames.
+Method: clients that do what Kubernetes, CoreDNS, the Go client and proxies do, in numbers beyond those of the field.
 """
 
 import http.client
@@ -20,23 +19,6 @@ import h2raw
 from harness import M, Server, prefix_end, put_op
 
 pytestmark = pytest.mark.moonraft
-
-FEW = """[transport]
-stream-reset-burst = 5
-stream-reset-rate = 1
-control-frame-burst = 200
-control-frame-rate = 50
-"""
-
-
-@pytest.fixture(scope="module")
-def strict(tmp_path_factory):
-    """A server that forgives next to nothing."""
-    directory = tmp_path_factory.mktemp("strict")
-    (directory / "few.toml").write_text(FEW)
-    member = Server(directory, config=directory / "few.toml").start()
-    yield member
-    member.stop()
 
 
 def renew_once(client, lease):
@@ -61,11 +43,12 @@ def refused_connections(server, reason):
     return int(float(re.search(r'connections_refused_total{reason="%s"} (\S+)' % reason, text)[1]))
 
 
-def test_calls_cancelled_after_their_response(strict, prefix):
-    with strict.client() as client, client.watch() as watch:
+def test_calls_cancelled_after_their_response(server, prefix):
+    """They are more than the burst of calls that a client may cancel before any response."""
+    with server.client() as client, client.watch() as watch:
         watch.open(prefix)
         lease = client.grant(60).ID
-        assert all(renew_once(client, lease) == 60 for _ in range(100))
+        assert all(renew_once(client, lease) == 60 for _ in range(5000))
         client.put(prefix, b"still watched")
         assert watch.events(1)
 
@@ -148,9 +131,9 @@ def test_a_proxy_with_thousands_of_streams(server, prefix):
         assert connection.unary("/etcdserverpb.KV/Range", b"\x0a\x01k")["grpc-status"] == "0"
 
 
-def test_requests_that_are_too_large_cost_no_connection(strict, prefix):
+def test_requests_that_are_too_large_cost_no_connection(server, prefix):
     """Most of such a request is on its way when its first bytes have been rejected."""
-    with strict.client() as client, client.watch() as watch:
+    with server.client() as client, client.watch() as watch:
         watch.open(prefix)
         calls = [client.future("KV.Put", key=prefix, value=b"x" * 4_000_000) for _ in range(30)]
         assert {call.exception().code().name for call in calls} == {"RESOURCE_EXHAUSTED"}

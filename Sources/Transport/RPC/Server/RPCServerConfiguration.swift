@@ -23,10 +23,10 @@ package struct RPCServerConfiguration: Sendable {
 
     /// Open streams per connection, at most. `BackPressure` advertises fewer, and smaller windows, if memory is short.
     package var maxConcurrentStreams: Int
-    /// Receive window of each stream in bytes.
-    package var initialWindowBytes: Int
+    /// Receive window of each stream in bytes. It grows to the size of a larger request once there is memory for that.
+    package var initialWindowBytes = 64 << 10
     /// Receive window of each connection in bytes.
-    package var connectionWindowBytes: Int
+    package var connectionWindowBytes = 4 << 20
     /// Size of the header list of one request (RFC 9113, section 6.5.2: names, values, and 32 bytes for each header).
     package var maxHeaderListBytes: Int
 
@@ -92,7 +92,7 @@ package struct RPCServerConfiguration: Sendable {
 
     /// Time for a new connection to send a complete HTTP/2 preface with SETTINGS, or a complete HTTP/1 request head. It
     /// also limits each later HTTP/1 head and HTTP/2 header block, from its first byte.
-    package var handshakeTimeout: TimeAmount
+    package var handshakeTimeout = TimeAmount.seconds(10)
     /// Time from the head of a request to its complete message (unary) or body (HTTP/1).
     package var requestReceiveTimeout: TimeAmount
     /// A connection without a stream or request for this long is closed gracefully.
@@ -107,9 +107,9 @@ package struct RPCServerConfiguration: Sendable {
     // MARK: Abuse, per connection
 
     /// Calls that the peer may cancel within `earlyCancelTime` and before any response: the burst, and the rate per
-    /// second.
-    package var maxResetBurst: Int
-    package var resetsPerSecond: Int
+    /// second. No ordinary client cancels a thousand calls per second on one connection.
+    package var maxResetBurst = 3_000
+    package var resetsPerSecond = 1_000
     /// A call that was open for longer had to wait for the server. Its client may cancel it freely.
     package var earlyCancelTime = TimeAmount.milliseconds(100)
     /// While this process is paused, the deadlines of its clients pass. Afterwards it reads all their cancellations at
@@ -120,8 +120,8 @@ package struct RPCServerConfiguration: Sendable {
     package var provokedResetsPerSecond = 10
     /// SETTINGS, PING, PRIORITY, WINDOW_UPDATE, unknown, empty and tiny DATA frames: the burst, and the rate per
     /// second. Each frame that the server sends allows `controlFrameCredit` more.
-    package var maxControlFrameBurst: Int
-    package var controlFramesPerSecond: Int
+    package var maxControlFrameBurst = 10_000
+    package var controlFramesPerSecond = 5_000
     package var controlFrameCredit = 4
     /// DATA frames below this size that complete no message count as control frames.
     package var tinyDataFrameBytes = 64
@@ -153,8 +153,6 @@ package struct RPCServerConfiguration: Sendable {
         maxReceiveMessageBytes = requestBytes + MessageLimits.overheadBytes
         maxHTTPBodyBytes = maxReceiveMessageBytes + maxReceiveMessageBytes / 3 + (64 << 10)
         maxConcurrentStreams = limits.maxConcurrentStreams
-        initialWindowBytes = limits.streamWindowBytes
-        connectionWindowBytes = limits.connectionWindowBytes
         maxHeaderListBytes = limits.headerListBytes
         writeBufferHighWaterBytes = streamBufferBytes
         writeBufferLowWaterBytes = streamBufferBytes / 4
@@ -162,14 +160,9 @@ package struct RPCServerConfiguration: Sendable {
         keepaliveMinInterval = TimeAmount(keepalive.minimumTime)
         keepaliveInterval = Self.orNever(keepalive.interval)
         keepaliveTimeout = Self.orNever(keepalive.timeout)
-        handshakeTimeout = TimeAmount(limits.handshakeTimeout)
         requestReceiveTimeout = TimeAmount(limits.requestTimeout)
         idleTimeout = Self.orNever(limits.idleTimeout)
         drainTimeout = TimeAmount(limits.drainTimeout)
-        maxResetBurst = limits.streamResetBurst
-        resetsPerSecond = limits.streamResetsPerSecond
-        maxControlFrameBurst = limits.controlFrameBurst
-        controlFramesPerSecond = limits.controlFramesPerSecond
     }
 
     private static func orNever(_ duration: Duration) -> TimeAmount {
