@@ -114,7 +114,7 @@ import Testing
         #expect(errorText { try format.encode(batch("17")) }.contains("larger than 16 MiB"))
     }
 
-    @Test(arguments: ["cloudevents", "json", "jsonl", "elasticsearch", "loki", "splunk", "otlp", "fluentd"])
+    @Test(arguments: ["json", "jsonl", "elasticsearch", "loki", "splunk", "otlp", "fluentd"])
     func eachBundledFormatTakesTheLongestLine(name: String) throws {
         let format = try open("require('moonraft.formats.\(name)')()").format
         let start = #"{"specversion":"1.0","id":"","source":"","type":"","time":"","datacontenttype":"","data":{"a":""#

@@ -127,14 +127,14 @@ import Testing
 
     @Test func numbersOfForwardedRecordsContinueAfterARestartAndShowALoss() throws {
         fixture.environment.keepsState = true
-        let start = "sink.open{ url = 'http://h', format = 'json' }:records{}"
+        let start = "sink.open{ url = 'http://h' }:records{}"
         let (hooks, sinks) = try fixture.events(start, ["audit": "hook.records"])
         _ = hooks.audit([.of(put("/a"))])
         sinks.lines.failure = "no room"
         _ = hooks.audit([.of(put("/lost"))])
         hooks.shutdown()
-        let later = try lines([.of(put("/b"))], to: "url = 'http://h', format = 'json'", "")
-        #expect(try (sinks.lines.lines + later).map { try json($0)["seq"]?.number } == [1, 3])
+        let later = try lines([.of(put("/b"))], to: "url = 'http://h'", "")
+        #expect(try (sinks.lines.lines + later).map { try json($0)["data"]?["seq"]?.number } == [1, 3])
     }
 }
 

@@ -73,8 +73,6 @@ import Testing
     }
 
     @Test func linesThatWouldBreakTheirFormAreRejected() throws {
-        let json = "out:write('[1]') fails('not JSON', out.write, out, 'hi')"
-        #expect(try lines("url = 'http://h', format = 'json'", json) == ["[1]"])
         let plain = """
             eq(out:write('hi'), true) eq(out:write(''), true)
             fails('newline', out.write, out, 'a\\n') fails('no options', out.write, out, 'a', { id = 'i' })

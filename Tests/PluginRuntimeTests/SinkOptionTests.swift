@@ -94,7 +94,7 @@ import Testing
         let options = try opened("url = 'http://h'", binding: "id = \"feed\"")
         #expect(options.path == "webhook" && options.owner == "feed")
         let target = try webhook("url = 'http://h'")
-        #expect(target.isCloudEvents && target.batch == 500 && target.headers.isEmpty && target.signingKey == nil)
+        #expect(target.batch == 500 && target.headers.isEmpty && target.signingKey == nil)
         #expect(target.delivery.timeout == 10 && target.delivery.patience == 0 && !target.delivery.isSpooled)
         #expect(target.delivery.maxSpool == 268_435_456)
         #expect(try webhook("url = 'http://h'", hook: "audit").delivery.isSpooled)
@@ -102,7 +102,6 @@ import Testing
 
     @Test func everyOptionOfAWebhookArrives() throws {
         var expected = WebhookTarget(url: try SinkURL("https://h/in"))
-        expected.isCloudEvents = false
         expected.batch = 7
         expected.signingKey = Array("hush".utf8)
         expected.headers = [.init(name: "A", value: "hush"), .init(name: "B", value: "b c")]
@@ -113,7 +112,7 @@ import Testing
         expected.delivery.tls.certificate = fixture.root + "/certificate"
         expected.delivery.tls.key = fixture.root + "/key"
         let options = """
-            url = 'https://h/in', format = 'json', batch = 7, secret = conf.secret, timeout = 2.5, give_up = 30,
+            url = 'https://h/in', batch = 7, secret = conf.secret, timeout = 2.5, give_up = 30,
             headers = { B = 'b c', A = conf.secret }, max_bytes = 2000000, ca = conf.files[1],
             certificate = conf.files[2], key = conf.files[3]
             """
@@ -134,7 +133,7 @@ import Testing
             ],
             bad: own.map { ("headers = { ['\($0)'] = 'x' }", "cannot be set") } + [
                 ("batch = 0", "batch must"), ("batch = 1001", "batch must"), ("timeout = 0.09", "timeout must"),
-                ("timeout = 301", "timeout must"), ("give_up = -1", "give_up must"), ("format = 'x'", "format must"),
+                ("timeout = 301", "timeout must"), ("give_up = -1", "give_up must"), ("format = 'json'", "format must"),
                 ("max_bytes = (1 << 20) - 1", "max_bytes must"), ("name = ('n'):rep(65)", "name must"),
                 ("name = 'a/b'", "name must"), ("name = '.a'", "name must"), ("secret = 'text'", "secret must"),
                 ("source = ''", "source must"), (headers(33), "up to 32"), ("headers = { a = '\\31' }", "control"),

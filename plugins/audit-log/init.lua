@@ -1,15 +1,11 @@
 -- Writes one line of JSON for each stage of each request: to any of a file, standard output, a webhook and a syslog server.
 --
 -- `init` declares what to write. The node then writes the records itself, so no Lua runs for a request.
+local formats = require("moonraft.formats")
+
 local sinks = {}
 
 local M = { audit = hook.records }
-
-local function format(conf)
-  -- Lines wait as CloudEvents, so the node can send those without Lua.
-  if conf.format == "cloudevents" and not next(conf.format_options) then return conf.format end
-  return require("moonraft.formats").configured(conf)
-end
 
 function M.init(conf)
   if conf.path ~= "" then
@@ -27,7 +23,7 @@ function M.init(conf)
     sinks[#sinks + 1] = sink.open(options)
   end
   local function webhook()
-    return { url = conf.url, secret = conf.secret, headers = conf.headers, format = format(conf), batch = conf.batch, gzip = conf.gzip }
+    return { url = conf.url, secret = conf.secret, headers = conf.headers, format = formats.configured(conf), batch = conf.batch, gzip = conf.gzip }
   end
   -- The TLS settings are for the receivers that use TLS. If neither does, sink.open reports the mistake.
   local syslog_has_tls = conf.syslog and conf.syslog:find("^tls://")

@@ -1,13 +1,9 @@
 -- Sends each change of a key to a webhook, a syslog server, or both.
 --
 -- `init` declares the destinations. The node then encodes and sends the changes itself, so no Lua runs for a change.
-local M = { on_event = hook.changes }
+local formats = require("moonraft.formats")
 
-local function format(conf)
-  -- Lines wait as CloudEvents, so the node can send those without Lua.
-  if conf.format == "cloudevents" and not next(conf.format_options) then return conf.format end
-  return require("moonraft.formats").configured(conf)
-end
+local M = { on_event = hook.changes }
 
 function M.init(conf)
   if not conf.url and not conf.syslog then return false, "set url, syslog or both" end
@@ -17,7 +13,7 @@ function M.init(conf)
     sink.open(options):changes{ values = conf.values }
   end
   if conf.url then
-    open{ url = conf.url, secret = conf.secret, headers = conf.headers, format = format(conf), batch = conf.batch, gzip = conf.gzip }
+    open{ url = conf.url, secret = conf.secret, headers = conf.headers, format = formats.configured(conf), batch = conf.batch, gzip = conf.gzip }
   end
   if conf.syslog then open{ syslog = conf.syslog, max_message = conf.max_message, framing = conf.framing } end
 end

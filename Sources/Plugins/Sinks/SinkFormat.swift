@@ -21,7 +21,6 @@ package struct LineAttributes {
 /// Formats lines for their receiver. The result has no newline inside.
 package enum SinkFormat: Sendable, Equatable {
     case plain
-    case json
     /// CloudEvents 1.0 in JSON.
     case cloudEvent(source: String)
     case syslog(SyslogFormat)
@@ -39,9 +38,6 @@ package enum SinkFormat: Sendable, Equatable {
     ) -> String? {
         switch self {
         case .plain: out.add(line)
-        case .json:
-            guard isJSON || JSONValue.isValid(line) else { return "the line is not JSON" }
-            out.add(line)
         case .cloudEvent(let source): Self.addEvent(line, attributes, source, to: out, isJSON)
         case .syslog(let form): form.add(line, attributes, to: out)
         }

@@ -57,7 +57,6 @@ package struct WebhookTarget: Sendable, Equatable {
     package var format: CustomFormat?
     /// Whether bodies are compressed with gzip.
     package var isCompressed = false
-    package var isCloudEvents = true
     /// The maximum number of lines in one request. With 1, the body is the line itself, otherwise an array.
     package var batch = 500
     package var headers: [Header] = []

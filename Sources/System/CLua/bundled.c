@@ -9,9 +9,6 @@
 static const uint8_t init[] = {
 #embed "formats/init.lua"
 };
-static const uint8_t cloudevents[] = {
-#embed "formats/cloudevents.lua"
-};
 static const uint8_t elasticsearch[] = {
 #embed "formats/elasticsearch.lua"
 };
@@ -37,7 +34,6 @@ static const uint8_t splunk[] = {
 #define FORMAT(name) {"moonraft.formats." #name, "@formats/" #name ".lua", name, sizeof name}
 static const source modules[] = {
     {"moonraft.formats", "@formats/init.lua", init, sizeof init},
-    FORMAT(cloudevents),
     FORMAT(elasticsearch),
     FORMAT(fluentd),
     FORMAT(json),

@@ -16,13 +16,11 @@ end
 
 local function judge(p, status, body) return p:judge("webhook", { status = status, body = json.encode(body) }) end
 
-test("cloudevents and json send an array, or a single record without one", function(t)
-  local records = { { json = "1", event = "2" } }
-  local plain, events = require("moonraft.formats.json"), require("moonraft.formats.cloudevents")
+test("json sends an array, or a single record without one", function(t)
+  local records = { { json = "1" } }
+  local plain = require("moonraft.formats.json")
   t.equal(plain().encode(records), "[1]")
   t.equal(require("moonraft.formats").configured{ format = "json", batch = 1 }.encode(records), "1")
-  t.equal({ events().encode(records) }, { "[2]", { ["Content-Type"] = "application/cloudevents-batch+json" } })
-  t.equal({ events{ single = true }.encode(records) }, { "2", { ["Content-Type"] = "application/cloudevents+json" } })
 end)
 
 test("jsonl adds the id and the time to each change", function(t)

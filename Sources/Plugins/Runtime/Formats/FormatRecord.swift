@@ -37,7 +37,7 @@ struct FormatRecord {
         return encoder.bytes
     }
 
-    /// A sink with `format = "json"` leaves lines without an event around them.
+    /// An operator may have edited the dead letters, so a line can lack its event.
     private static func event(ofBare line: UnsafeRawBufferPointer, now: Double) -> [UInt8] {
         let time = (try? JSONValue.parse(Array(line), .lenient))?["time"]?.string.flatMap(Timestamp.parse)
         let out = TextBuffer()

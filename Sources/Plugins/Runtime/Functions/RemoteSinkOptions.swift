@@ -35,7 +35,10 @@ struct RemoteSinkOptions {
         for pair in value.pairs ?? [] {
             switch pair.key.string {
             case "url", "syslog", "name": break
-            case "format": target.isCloudEvents = try Self.waitsAsCloudEvents(format: pair.value)
+            case "format":
+                guard pair.value.string == "cloudevents" || pair.value.pairs != nil else {
+                    throw HostError(#"format must be "cloudevents" or a table, as from require("moonraft.formats.json")()"#)
+                }
             case "source": source = try Self.string(pair)
             case "batch": target.batch = Int(try Self.number(pair, 1...1000))
             case "headers": target.headers = try headers(pair.value)
@@ -53,15 +56,7 @@ struct RemoteSinkOptions {
         try check(&target.delivery, isSecure: url.isSecure)
         var options = options
         options.target = .webhook(target)
-        return (options, target.isCloudEvents ? .cloudEvent(source: source) : .json)
-    }
-
-    private static func waitsAsCloudEvents(format: LuaValue) throws(HostError) -> Bool {
-        if format.string == "json" { return false }
-        guard format.string == "cloudevents" || format.pairs != nil else {
-            throw HostError(#"format must be "json", "cloudevents", or a table with the function encode"#)
-        }
-        return true
+        return (options, .cloudEvent(source: source))
     }
 
     /// - Parameter isOfFormat: whether a format has returned them. Only it knows the type of the body.

@@ -14,7 +14,7 @@ struct WebhookRequest {
 
     /// - Parameter seconds: since 1970.
     init(_ batch: ExportBatch, _ target: WebhookTarget, seconds: Int) throws(SinkError) {
-        let payload = try target.format?.value.encode(batch) ?? Self.json(batch, target)
+        let payload = try target.format?.value.encode(batch) ?? Self.cloudEvents(batch, target)
         let compressed = target.isCompressed ? Self.gzip(payload.body) : nil
         body = compressed ?? payload.body
         if let header = payload.headers.first(where: { !Self.isAllowed($0) }) {
@@ -32,9 +32,9 @@ struct WebhookRequest {
             && header.value.utf8.allSatisfy { $0 >= 0x20 && $0 != 0x7F }
     }
 
-    private static func json(_ batch: ExportBatch, _ target: WebhookTarget) -> WebhookPayload {
+    private static func cloudEvents(_ batch: ExportBatch, _ target: WebhookTarget) -> WebhookPayload {
         let type = target.batch == 1 ? "application/cloudevents+json" : "application/cloudevents-batch+json"
-        let headers = target.isCloudEvents ? [WebhookTarget.Header(name: "content-type", value: type)] : []
+        let headers = [WebhookTarget.Header(name: "content-type", value: type)]
         if target.batch == 1 { return WebhookPayload(body: batch.bytes.dropLast(), headers: headers) }
         var body = [UInt8(ascii: "[")]
         body.reserveCapacity(batch.bytes.count + 2)

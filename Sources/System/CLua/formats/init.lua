@@ -44,6 +44,8 @@ function M.configured(conf)
     if next(options) then error("the format " .. conf.format .. " has no format_options", 0) end
     options = { single = conf.batch == 1 }
   end
+  -- Lines wait as CloudEvents, so the node sends those without Lua.
+  if conf.format == "cloudevents" then return conf.format end
   return require("moonraft.formats." .. conf.format)(options)
 end
 
