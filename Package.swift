@@ -52,7 +52,7 @@ let package = Package(
         .target(name: "CMoonraftCrypto", path: "Sources/System/CCrypto", linkerSettings: [.linkedLibrary("crypto")]),
         .target(
             name: "CMoonraftCurl", path: "Sources/System/CCurl",
-            linkerSettings: [.linkedLibrary("curl"), .linkedLibrary("expat"), .linkedLibrary("z")]),
+            linkerSettings: [.linkedLibrary("curl"), .linkedLibrary("expat")]),
         .systemLibrary(
             name: "CMoonraftLMDB", path: "Sources/System/CLMDB"),
         .systemLibrary(name: "CMoonraftLZ4", path: "Sources/System/CLZ4"),
@@ -94,6 +94,7 @@ let package = Package(
             dependencies: ["CMoonraftCrypto", "MoonraftText"],
             path: "Sources/Support/Cryptography"),
         .target(name: "MoonraftGoText", dependencies: ["MoonraftBase"], path: "Sources/Support/GoText"),
+        .target(name: "MoonraftGzip", dependencies: ["CMoonraftZlib"], path: "Sources/Support/Gzip"),
         .target(
             name: "MoonraftLogging", dependencies: ["MoonraftBase", "MoonraftText", logging],
             path: "Sources/Support/Logging"),
@@ -172,7 +173,7 @@ let package = Package(
         .target(
             name: "MoonraftRPC",
             dependencies: [
-                "CMoonraftNGHTTP2", "CMoonraftZlib", "MoonraftBase", "MoonraftText", deque, heap, nio, nioHTTP1,
+                "CMoonraftNGHTTP2", "MoonraftBase", "MoonraftGzip", "MoonraftText", deque, heap, nio, nioHTTP1,
                 nioLocks, nioPosix, nioWebSocket,
             ],
             path: "Sources/Transport/RPC",
@@ -209,7 +210,8 @@ let package = Package(
             name: "MoonraftPluginSinks",
             dependencies: [
                 "CMoonraftCurl", "CMoonraftSupport", "CMoonraftZlib", "MoonraftBase", "MoonraftCryptography",
-                "MoonraftDNS", "MoonraftDisk", "MoonraftLogging", "MoonraftTLS", "MoonraftText", "MoonraftThreads",
+                "MoonraftDNS", "MoonraftDisk", "MoonraftGzip", "MoonraftLogging", "MoonraftTLS", "MoonraftText",
+                "MoonraftThreads",
                 deque, nio, nioPosix,
             ],
             path: "Sources/Plugins/Sinks",
@@ -228,7 +230,8 @@ let package = Package(
             dependencies: [
                 "CMoonraftConsole", "CMoonraftSupport", "MoonraftAPIOptions", "MoonraftAdminWire",
                 "MoonraftAuditSearch", "MoonraftAuditView", "MoonraftBackup", "MoonraftBase", "MoonraftBolt",
-                "MoonraftCryptography", "MoonraftDiagnosis", "MoonraftDisk", "MoonraftKVCodec", "MoonraftMVCC",
+                "MoonraftCryptography", "MoonraftDiagnosis", "MoonraftDisk", "MoonraftGzip", "MoonraftKVCodec",
+                "MoonraftMVCC",
                 "MoonraftMetrics", "MoonraftNode", "MoonraftPeering", "MoonraftPluginHost", "MoonraftPluginRuntime",
                 "MoonraftPluginSinks", "MoonraftRPC", "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage",
                 "MoonraftText", "MoonraftThreads", "MoonraftTracing", "MoonraftWire", deque, logging, nio, nioHTTP1,
@@ -456,7 +459,7 @@ let package = Package(
             name: "MoonraftRPCTests",
             dependencies: [
                 "CMoonraftNGHTTP2", "CMoonraftZlib", "MoonraftBase", "MoonraftBlockingClient",
-                "MoonraftRPC", "MoonraftTestScale", nio, nioEmbedded, nioHTTP1, nioLocks, nioPosix,
+                "MoonraftGzip", "MoonraftRPC", "MoonraftTestScale", nio, nioEmbedded, nioHTTP1, nioLocks, nioPosix,
             ],
             path: "Tests/RPCTests"),
         .testTarget(
@@ -576,7 +579,7 @@ var grpcTransport: Target.Dependency {
             "CMoonraftLua", "CMoonraftPlainLua", "CMoonraftZstd", "Moonraft", "MoonraftAPI", "MoonraftAPIOptions",
             "MoonraftAccounts", "MoonraftAdminWire", "MoonraftAuditSearch", "MoonraftAuditView", "MoonraftBackup",
             "MoonraftBase", "MoonraftBlockingClient", "MoonraftCryptography", "MoonraftDNS", "MoonraftDiagnosis",
-            "MoonraftDisk", "MoonraftFormats", "MoonraftKVCodec", "MoonraftMVCC",
+            "MoonraftDisk", "MoonraftFormats", "MoonraftGzip", "MoonraftKVCodec", "MoonraftMVCC",
             "MoonraftMetrics", "MoonraftNode", "MoonraftPeering", "MoonraftPluginHost", "MoonraftPluginRuntime",
             "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftRPC", "MoonraftRaftCore", "MoonraftReplica",
             "MoonraftSettings", "MoonraftStateMachine", "MoonraftStorage", "MoonraftTLS", "MoonraftTOML",

@@ -1,4 +1,5 @@
 import CMoonraftZlib
+import MoonraftGzip
 import Testing
 
 @testable import MoonraftRPC

@@ -1,5 +1,6 @@
 // The memory of connections without a login, with tiny limits.
 import MoonraftBase
+import MoonraftGzip
 import NIOCore
 import Testing
 

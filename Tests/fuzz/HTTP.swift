@@ -1,5 +1,6 @@
 // Connections of the server, without sockets. Each part of an input is one read.
 
+import MoonraftGzip
 import NIOCore
 import NIOEmbedded
 

@@ -1,6 +1,5 @@
-import CMoonraftCurl
-import Glibc
 import MoonraftCryptography
+import MoonraftGzip
 import MoonraftText
 
 /// One request to a webhook.
@@ -15,7 +14,7 @@ struct WebhookRequest {
     /// - Parameter seconds: since 1970.
     init(_ batch: ExportBatch, _ target: WebhookTarget, seconds: Int) throws(SinkError) {
         let payload = try target.format?.value.encode(batch) ?? Self.cloudEvents(batch, target)
-        let compressed = target.isCompressed ? Self.gzip(payload.body) : nil
+        let compressed = target.isCompressed ? Gzip.deflate(payload.body) : nil
         body = compressed ?? payload.body
         if let header = payload.headers.first(where: { !Self.isAllowed($0) }) {
             throw SinkError("the header \(header.name.debugDescription) cannot be set, or has a control character")
@@ -45,13 +44,6 @@ struct WebhookRequest {
         }
         body.append(UInt8(ascii: "]"))
         return WebhookPayload(body: body, headers: headers)
-    }
-
-    private static func gzip(_ content: [UInt8]) -> [UInt8]? {
-        var count = 0
-        guard let bytes = moonraft_gzip(content, content.count, &count) else { return nil }
-        defer { free(bytes) }
-        return Array(UnsafeRawBufferPointer(start: bytes, count: count))
     }
 
     /// Follows the Standard Webhooks specification. The same content has the same id, so the receiver can drop duplicates.

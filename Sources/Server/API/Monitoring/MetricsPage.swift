@@ -4,6 +4,7 @@
 // arrived, so a client sees every change that it made before. Builds are paced, so scrapers get only a part of the loop's
 // time.
 
+import MoonraftGzip
 import MoonraftRPC
 import NIOCore
 

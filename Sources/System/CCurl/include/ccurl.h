@@ -67,9 +67,6 @@ moonraft_curl_response moonraft_curl_send(
     moonraft_curl *client, const char *method, const char *url, const void *body, size_t count, size_t max_response_bytes,
     long silence_seconds);
 
-// Compresses the body of a request, which libcurl cannot do. The caller frees the result; NULL if there is no memory.
-void *moonraft_gzip(const void *body, size_t count, size_t *compressed_count);
-
 // Calls `found` at the end of each element, with its name and the text since the last tag. Returns 0 if the XML is malformed.
 int moonraft_xml_elements(
     const void *xml, int count, void *context, void (*found)(void *context, const char *name, const char *text, size_t count));

@@ -1,6 +1,7 @@
 // The client's half of a call: from the payload of DATA frames to whole messages for the handler.
 
 import MoonraftBase
+import MoonraftGzip
 
 extension ServerCall {
     /// Takes the payload of a DATA frame, or a part of it. Returns false if the bytes completed no message. The number

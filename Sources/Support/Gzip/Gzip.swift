@@ -1,9 +1,8 @@
 import CMoonraftZlib
 
-/// Decompresses messages of clients (`grpc-encoding: gzip`, RFC 1952), and compresses pages. gRPC responses are not
-/// compressed.
+/// The format gzip (RFC 1952), for messages of clients, the page of metrics and the bodies of webhooks.
 package enum Gzip {
-    enum Failure: Error {
+    package enum Failure: Error {
         /// The input is not a sequence of whole gzip members. The message is for the client. `inflated` bytes had been
         /// decompressed before.
         case malformed(String, inflated: Int)
@@ -37,7 +36,7 @@ package enum Gzip {
     /// Decompresses one or more gzip members, as Go's reader does.
     ///
     /// - Parameter limit: the longest result, in bytes.
-    static func inflate(_ input: UnsafeRawBufferPointer, limit: Int) throws(Failure) -> [UInt8] {
+    package static func inflate(_ input: UnsafeRawBufferPointer, limit: Int) throws(Failure) -> [UInt8] {
         guard let base = input.baseAddress, input.count > 0 else { throw .malformed("EOF", inflated: 0) }
         // zlib keeps a pointer to its stream, so the stream must not move.
         let stream = UnsafeMutablePointer<z_stream>.allocate(capacity: 1)
