@@ -153,7 +153,10 @@ import Testing
         target.headers = [.init(name: "User-Agent", value: "mine"), .init(name: "X-Team", value: "a")]
         let request = try WebhookRequest(ExportBatch(bytes: Array("1\n".utf8), count: 1), target, seconds: 1)
         #expect(request.body == Array("[1]".utf8))
-        #expect(request.headers == ["content-type": "application/cloudevents-batch+json", "user-agent": "mine", "x-team": "a"])
+        #expect(
+            request.headers == [
+                "content-type": "application/cloudevents-batch+json", "user-agent": "mine", "x-team": "a",
+            ])
     }
 
     @Test func aPlainSecretSignsAsItIsAndTheIdFollowsTheBody() throws {

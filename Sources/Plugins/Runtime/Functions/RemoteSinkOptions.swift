@@ -37,7 +37,8 @@ struct RemoteSinkOptions {
             case "url", "syslog", "name": break
             case "format":
                 guard pair.value.string == "cloudevents" || pair.value.pairs != nil else {
-                    throw HostError(#"format must be "cloudevents" or a table, as from require("moonraft.formats.json")()"#)
+                    throw HostError(
+                        #"format must be "cloudevents" or a table, as from require("moonraft.formats.json")()"#)
                 }
             case "source": source = try Self.string(pair)
             case "batch": target.batch = Int(try Self.number(pair, 1...1000))
