@@ -21,6 +21,7 @@ package struct LineAttributes {
 /// Formats lines for their receiver. The result has no newline inside.
 package enum SinkFormat: Sendable, Equatable {
     case plain
+    case json
     /// CloudEvents 1.0 in JSON.
     case cloudEvent(source: String)
     case syslog(SyslogFormat)
@@ -38,6 +39,9 @@ package enum SinkFormat: Sendable, Equatable {
     ) -> String? {
         switch self {
         case .plain: out.add(line)
+        case .json:
+            guard isJSON || JSONValue.isValid(line) else { return "the line is not JSON" }
+            out.add(line)
         case .cloudEvent(let source): Self.addEvent(line, attributes, source, to: out, isJSON)
         case .syslog(let form): form.add(line, attributes, to: out)
         }
