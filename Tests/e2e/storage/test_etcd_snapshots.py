@@ -58,6 +58,17 @@ def test_etcd_moves_in(tmp_path):
     new.stop()
 
 
+def test_an_imported_revision_was_written_before_the_import_and_not_in_1970(tmp_path):
+    path = tmp_path / "etcd.db"
+    path.write_bytes(newer_file(b"3.6.0"))
+    new = moonraft(tmp_path / "new", flags=accounts.FLAGS)
+    offline("restore", path, *flags_for(new))
+    new.start()
+    user = "--user=root:" + accounts.password("root")
+    assert " before 20" in run([moonctl_binary(), "--endpoints", new.address, user, "history", "key/099"]).stdout
+    new.stop()
+
+
 #: bcrypt of `accounts.password("root")`.
 HASH_OF_ROOT = b"$2a$04$wmZMteTb0dYe4gFf.dXL8uKw49j20UAURSsl3TEIr2zSTdyO9CS76"
 

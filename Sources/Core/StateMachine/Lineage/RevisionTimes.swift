@@ -38,6 +38,9 @@ package struct RevisionTimes: Equatable, Sendable {
     /// It changes whenever the table does.
     package var newestRow: Row? { rows.last }
 
+    /// The revisions that the table does not cover were written in this second or before.
+    package var oldestSecond: Int64? { rows.first?.first }
+
     /// The last second in which an entry has entered the log; nil if none has a time.
     package var newestSecond: Int64? { rows.last?.last }
 
@@ -117,7 +120,7 @@ package struct RevisionTimes: Equatable, Sendable {
     /// - Parameter covered: the store's revision when this copy of the table was made.
     package func written(_ revision: Int64, covered: Int64, now: Double) -> (after: Double?, before: Double) {
         let seconds = seconds(of: revision)
-        let last = revision > covered ? nil : seconds?.upperBound ?? rows.first?.first
+        let last = revision > covered ? nil : seconds?.upperBound ?? oldestSecond
         let before = last.map { min(Double($0 + 1), now) } ?? now
         return (seconds.map { min(Double($0.lowerBound), before) }, before)
     }

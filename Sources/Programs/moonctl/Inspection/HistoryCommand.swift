@@ -53,8 +53,9 @@ extension Moonraftpb_HistoryResponse: Report {
                 var author =
                     version.requestID.isEmpty ? "-" : "\(version.user.isEmpty ? "-" : version.user)@\(version.peer)"
                 if !version.plugin.isEmpty { author += " (plugin \(version.plugin))" }
+                let mark = version.earliest / 1000 == version.latest / 1000 ? "" : "~"
                 return [
-                    "\(version.revision)", (version.earliest / 1000 == version.latest / 1000 ? "" : "~") + time,
+                    "\(version.revision)", (version.earliest == 0 ? "before " : mark) + time,
                     version.deleted ? "deleted" : "\(version.valueSize) B", author,
                     version.requestID.isEmpty ? "-" : version.requestID,
                 ]

@@ -18,6 +18,9 @@ extension Moonraftpb_KeyVersion {
         if let seconds = times.seconds(of: revision) {
             earliest = seconds.lowerBound * 1000
             latest = seconds.upperBound * 1000 + 999
+        } else if let oldest = times.oldestSecond {
+            // It was imported, or is older than the table.
+            latest = oldest * 1000 + 999
         }
     }
 
