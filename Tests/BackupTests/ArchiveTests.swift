@@ -125,7 +125,10 @@ struct ArchiveTests {
     @Test func aRevisionThatWasWrittenAgainShowsARollbackWithoutAnyEntry() {
         func isLeft(_ timeline: Timeline, clock: (_ revision: Int64) -> Int64) -> Bool {
             var times = RevisionTimes()
-            for revision: Int64 in 2...5_000 { times.note(EntryTime(second: clock(revision)), revision: revision - 1) }
+            for revision: Int64 in 2...5_000 {
+                let elapsed = clock(revision) - clock(revision - 1)
+                times.note(EntryTime(second: clock(revision), elapsed: elapsed), revision: revision - 1)
+            }
             return timeline.isLeft(
                 by: AppliedLog(entries: [], index: 5_000, revision: 5_000, runningHash: 0, times: times, forkIndex: 0))
         }

@@ -142,7 +142,8 @@ final class ArchivingMember {
         let node = try running().context.node
         pass(seconds: 1)
         var entry = command
-        Command.stamp(&entry, second: second)
+        let previous = node.status.replicated.times.withLock { $0.newestSecond }
+        Command.stamp(&entry, second: second, elapsed: second - (previous ?? second))
         let before = try appliedIndex
         try #require(node.propose(entry, waiter: surroundings))
         try waitFor { surroundings.response.withLock { $0 != nil } }

@@ -32,7 +32,7 @@ import Testing
         var missing: [String] {
             Mirror(reflecting: reached).children.filter { ($0.value as? Int ?? 0) == 0 }.map { $0.label ?? "?" }
         }
-        for seed in UInt64(0)..<300 where !missing.isEmpty {
+        for seed in UInt64(0)..<3_000 where !missing.isEmpty {
             var simulation = try Simulation(seed: seed)
             try simulation.run(steps: 1_500)
             reached = reached + simulation.reached

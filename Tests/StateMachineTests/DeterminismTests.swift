@@ -80,6 +80,7 @@ import Testing
             let other = Machine()
             other.grant(1, ttl: 60)
             other.put("a", "1")
+            other.admit(1)
             other.apply(entry)
             hashes.append(other.state.stateHash())
         }

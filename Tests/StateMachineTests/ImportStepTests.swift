@@ -64,7 +64,7 @@ import Testing
     /// An undo to a time before the migration took the empty store for the state of that time.
     @Test func theImportedRevisionsHaveNoTimes() throws {
         var entry = Command.clusterVersion("3.6.0")
-        Command.stamp(&entry, second: 1_000)
+        Command.stamp(&entry, second: 1_000, elapsed: 0)
         _ = machine.apply(entry)
         step(.begin)
         step(.records, 3, [record()])

@@ -5,7 +5,10 @@ import Testing
 @Suite struct RevisionTimesTests {
     /// Each pair is a second, and the revision before its first entry.
     private func table(_ notes: [(Int64, Int64)]) -> RevisionTimes {
-        notes.reduce(into: RevisionTimes()) { $0.note(EntryTime(second: $1.0), revision: $1.1) }
+        notes.reduce(into: RevisionTimes()) { times, note in
+            let elapsed = note.0 - (times.newestSecond ?? note.0)
+            times.note(EntryTime(second: note.0, elapsed: elapsed), revision: note.1)
+        }
     }
 
     @Test func aSecondBeginsBeforeItsFirstWrite() {
@@ -48,7 +51,7 @@ import Testing
     @Test func aTimeDoesNotChangeWhatAnEntrySays() {
         var entry = Command.encode(kind: .put, body: [1, 2, 3])
         #expect(Command.time(of: entry) == nil)
-        Command.stamp(&entry, second: 1_800_000_000)
+        Command.stamp(&entry, second: 1_800_000_000, elapsed: 0)
         #expect(Command.time(of: entry)?.second == 1_800_000_000 && Command.body(of: entry) == [1, 2, 3])
     }
 }

@@ -20,7 +20,8 @@ import Testing
         let absent = meta.changes.filter { $0.value == nil }.map { text($0.key) }
         #expect(
             absent == [
-                "finishedCompactRev", "forcedMembershipIndex", "history", "origin", "scheduledCompactRev", "termStarts",
+                "featureLevel", "finishedCompactRev", "forcedMembershipIndex", "history", "lastWrite", "origin",
+                "scheduledCompactRev", "termStarts",
             ])
         meta.appliedIndex = 9
         meta.appliedTerm = 2
@@ -31,6 +32,8 @@ import Testing
         meta.finishedCompactRevision = 0
         meta.lineage = Lineage(.bootstrap).restored()
         meta.origin = 5
+        meta.featureLevel = FeatureLevel(number: 200)
+        meta.lastWrite = ClientWrite(index: 8, term: 2, second: 1)
         var found = StoredMeta()
         let areSound = meta.changes.map { read($0.key, $0.value ?? [], into: &found) }
         #expect(found == meta && found.compactRevision == 6 && !areSound.contains(false))

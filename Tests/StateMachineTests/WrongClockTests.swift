@@ -8,7 +8,6 @@ import Testing
     private struct History {
         static let start: Int64 = 1_800_000_000
 
-        var isMeasured = true
         var times = RevisionTimes()
         var now: Int64 = 0
         var writes: [Int64] = []
@@ -20,7 +19,7 @@ import Testing
             for _ in 0..<count {
                 now += 10
                 times.note(
-                    EntryTime(second: Self.start + now + error, elapsed: isMeasured ? 10 : nil), revision: current)
+                    EntryTime(second: Self.start + now + error, elapsed: 10), revision: current)
                 writes.append(now)
             }
         }
@@ -125,14 +124,6 @@ import Testing
         #expect(history.times.revision(olderBy: history.now, current: history.current) == nil)
     }
 
-    @Test func timesOfRelease06GiveNoAges() {
-        var history = History(isMeasured: false)
-        history.write(10)
-        history.isMeasured = true
-        history.write(3, error: 600)
-        #expect([18, 19].map { history.times.revision(olderBy: $0, current: history.current) } == [11, nil])
-    }
-
     @Test func aClockThatStepsAllTheTimeLeavesABoundedTableThatCanBeStored() throws {
         var history = History()
         for number in 0...Int64(RevisionTimes.maxRows) { history.write(1, error: number % 2 * 100) }
@@ -140,9 +131,8 @@ import Testing
         #expect(try history.times.encoded.withUnsafeBytes { try RevisionTimes($0) } == history.times)
     }
 
-    @Test func aTimeWithoutAMeasurementHasTheBitsOfRelease06() {
-        #expect(EntryTime(second: History.start).bits == History.start)
-        for elapsed in [nil, 0, EntryTime.maxElapsed, EntryTime.maxElapsed + 1] {
+    @Test func aTimeSurvivesItsBits() {
+        for elapsed in [0, EntryTime.maxElapsed, EntryTime.maxElapsed + 1] {
             let time = EntryTime(second: EntryTime.validSeconds.upperBound, elapsed: elapsed)
             #expect(EntryTime(bits: time.bits) == time)
         }

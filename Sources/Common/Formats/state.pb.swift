@@ -1130,21 +1130,9 @@ package nonisolated struct Format_RevisionTimes: Sendable {
   /// How far the wall clock has stepped before each row, in seconds. Empty if it never has.
   package var steps: [Int64] = []
 
-  /// The steady second since which leaders have measured all steps.
-  package var measuredSince: Int64 {
-    get {_measuredSince ?? 0}
-    set {_measuredSince = newValue}
-  }
-  /// Returns true if `measuredSince` has been explicitly set.
-  package var hasMeasuredSince: Bool {self._measuredSince != nil}
-  /// Clears the value of `measuredSince`. Subsequent reads from it will return its default value.
-  package mutating func clearMeasuredSince() {self._measuredSince = nil}
-
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
-
-  fileprivate var _measuredSince: Int64? = nil
 }
 
 /// The content of one zstd frame in an object of changes: consecutive entries of the log.
@@ -3363,7 +3351,7 @@ nonisolated extension Format_ClientWrite: SwiftProtobuf.Message, SwiftProtobuf._
 
 nonisolated extension Format_RevisionTimes: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".RevisionTimes"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}differences\0\u{1}steps\0\u{3}measured_since\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}differences\0\u{1}steps\0\u{c}\u{3}\u{1}")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -3373,33 +3361,24 @@ nonisolated extension Format_RevisionTimes: SwiftProtobuf.Message, SwiftProtobuf
       switch fieldNumber {
       case 1: try { try decoder.decodeRepeatedSInt64Field(value: &self.differences) }()
       case 2: try { try decoder.decodeRepeatedSInt64Field(value: &self.steps) }()
-      case 3: try { try decoder.decodeSingularSInt64Field(value: &self._measuredSince) }()
       default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
     if !self.differences.isEmpty {
       try visitor.visitPackedSInt64Field(value: self.differences, fieldNumber: 1)
     }
     if !self.steps.isEmpty {
       try visitor.visitPackedSInt64Field(value: self.steps, fieldNumber: 2)
     }
-    try { if let v = self._measuredSince {
-      try visitor.visitSingularSInt64Field(value: v, fieldNumber: 3)
-    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Format_RevisionTimes, rhs: Format_RevisionTimes) -> Bool {
     if lhs.differences != rhs.differences {return false}
     if lhs.steps != rhs.steps {return false}
-    if lhs._measuredSince != rhs._measuredSince {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -282,7 +282,7 @@ package enum Command {
     }
 
     /// Adds the time to an entry. It is the last change before the entry enters the log.
-    package static func stamp(_ entry: inout [UInt8], second: Int64, elapsed: Int64? = nil) {
+    package static func stamp(_ entry: inout [UInt8], second: Int64, elapsed: Int64) {
         guard entry.count >= headerSize, entry[3] & timeFlag == 0 else { return }
         entry[3] |= timeFlag
         let time = EntryTime(second: second, elapsed: elapsed)

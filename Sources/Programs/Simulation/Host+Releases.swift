@@ -24,6 +24,11 @@ extension Simulation {
         return hostRandom.chance(500) ? .previous : .held
     }
 
+    func checkFeatureLevel(for entry: AppliedEntry, in machine: StateMachine) {
+        guard let needed = entry.kind.flatMap({ machine.configuration.commandLevels[$0] }) else { return }
+        checker.require(needed <= machine.featureLevel, "entry \(entry.index) is applied below its feature level")
+    }
+
     /// Checks that the level has risen only with the consent of every member.
     func checkFeatureLevel(raisedBy replica: Replica) {
         if let end = knobs.upgradeEnd, mistake == nil {

@@ -91,6 +91,7 @@ extension Simulation {
         if let revision = effects.restoredRevision { restored(revision, member, process) }
         for applied in effects.applied {
             strict?.applied(applied, by: member.id)
+            checkFeatureLevel(for: applied, in: process.replica.machine)
             trace.note(now, 3, member.id.rawValue, applied.index, applied.term)
             if let batch = applied.result.events { publish(batch, member, process) }
         }

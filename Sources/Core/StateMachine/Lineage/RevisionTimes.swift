@@ -30,8 +30,6 @@ package struct RevisionTimes: Equatable, Sendable {
     private static let validOffsets: ClosedRange<Int64> = -(1 << 60)...1 << 60
 
     private(set) var rows: [Row] = []
-    /// The steady second since which all times have had `elapsed`. Before it, the clock may have stepped unnoticed.
-    private var measuredSince: Int64?
 
     package init() {}
 
@@ -44,15 +42,11 @@ package struct RevisionTimes: Equatable, Sendable {
     /// The last second in which an entry has entered the log; nil if none has a time.
     package var newestSecond: Int64? { rows.last?.last }
 
-    /// Whether the table has every step of the clock since about this second.
-    package func isMeasured(since second: Int64) -> Bool { measuredSince.map { $0 <= second } == true }
-
     /// The store had `revision` before the entry with this time.
     package mutating func note(_ time: EntryTime, revision: Int64) {
         guard EntryTime.validSeconds.contains(time.second) else { return }
         var row = Row(first: time.second, last: time.second, revision: revision)
         row.offset = offset(of: time)
-        measuredSince = time.elapsed == nil ? nil : measuredSince ?? row.steadyFirst
         // A new leader may repeat a second.
         if let last = rows.last, last.offset == row.offset, last.last >= row.first, last.revision <= revision { return }
         while isNewestRowReplaced(by: row) { rows.removeLast() }
@@ -98,15 +92,15 @@ package struct RevisionTimes: Equatable, Sendable {
     }
 
     /// The newest revision that is certain to be at least so many seconds older than the newest time, whatever the wall clocks
-    /// have done; nil if the measured part of the table is younger.
+    /// have done; nil if the table is younger.
     ///
     /// - Parameters:
     ///   - seconds: negative for a moment after the newest time.
     ///   - current: the store's revision at the newest time.
     package func revision(olderBy seconds: Int64, current: Int64) -> Int64? {
-        guard let newest = rows.last, let measuredSince else { return nil }
+        guard let newest = rows.last else { return nil }
         let horizon = newest.steadyLast - seconds - Self.roundingSeconds
-        guard horizon >= max(measuredSince, rows[0].steadyFirst) else { return nil }
+        guard horizon >= rows[0].steadyFirst else { return nil }
         return rows.first { $0.steadyLast >= horizon }?.revision ?? current
     }
 
@@ -131,7 +125,6 @@ extension RevisionTimes: ProtobufRepresentable {
         let numbers = proto.differences
         guard numbers.count.isMultiple(of: 3), numbers.count <= 3 * Self.maxRows else { throw .malformed }
         guard proto.steps.isEmpty || proto.steps.count == numbers.count / 3 else { throw .malformed }
-        measuredSince = proto.hasMeasuredSince ? proto.measuredSince : nil
         var row = Row(first: 0, last: 0, revision: 0)
         for start in stride(from: 0, to: numbers.count, by: 3) {
             row.first = row.last &+ numbers[start]
@@ -156,7 +149,6 @@ extension RevisionTimes: ProtobufRepresentable {
             before = row
         }
         if message.steps.allSatisfy({ $0 == 0 }) { message.steps = [] }
-        if let measuredSince { message.measuredSince = measuredSince }
         return message
     }
 }
