@@ -14,6 +14,15 @@ struct ArchiveStatusTests {
         #expect(status.restorableTime == member.second && !status.isFailing)
     }
 
+    @Test func aBaseBackupThatOvertakesTheChangesDoesNotShortenTheWindow() throws {
+        let member = try ArchivingMember.withBase()
+        try member.archive("key")
+        try member.put("key")
+        try member.backUp()
+        #expect(try member.store.windows() == [1...2, 3...3])
+        #expect(try member.statistics.windowStartTime == member.store.bases[0].time)
+    }
+
     @Test func unlistedChangesAreAFailureAndDoNotCountAsRestorable() throws {
         let member = try ArchivingMember.withBase()
         let before = member.second

@@ -39,9 +39,7 @@ struct ClockStepTests {
 
     @Test(arguments: [600, -600] as [Int64]) func aTimeThatAWrongClockHasShownAsksForARevision(error: Int64) throws {
         let (member, second) = try archive(error: error)
-        for time in [second + error, second + 10] {
-            #expect(member.store.failure(at: .time(time)).hasSuffix("name a revision with --to"))
-        }
+        #expect(member.store.failure(at: .time(second + error)).hasSuffix("name a revision with --to"))
     }
 
     @Test func aClockThatIsAheadUntilTheEndHidesNoWrites() throws {

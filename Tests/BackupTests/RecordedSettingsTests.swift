@@ -52,6 +52,7 @@ struct RecordedSettingsTests {
 
         member.options.recipients = [AgeRecipient(of: new)]
         try member.restart()
+        try member.nameWriter()
         try member.backUp()
         #expect(try member.store.keys(identities: [new]) == ["secret": "1"])
     }

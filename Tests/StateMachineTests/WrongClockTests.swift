@@ -50,7 +50,7 @@ import Testing
 
     @Test(arguments: [600, -600] as [Int64]) func aRestartThatCorrectsTheClockMisleadsNoTime(error: Int64) {
         var history = History()
-        history.write(100)
+        history.write(200)
         history.write(8, error: error)
         history.write(200, afterDowntime: 30)
         #expect(history.misleadingTimes == [] && history.revision(at: 25) == 3)

@@ -59,7 +59,7 @@ struct ArchiveChecker {
     /// The same for its seconds. After a wrong clock, an error may ask for a revision instead.
     mutating func checkTimes(mayBeAmbiguous: Bool) throws {
         for window in windows {
-            let first = max(try firstVersion(of: window).second, versions[1].second) + 1
+            let first = max(try firstVersion(of: window).second + 1, versions[1].second + 1, window.start.time)
             let last = versions[Int(window.end.revision) - 1].second
             guard first <= last else { continue }
             for second in sample(of: first...last) {

@@ -71,7 +71,8 @@ extension RevisionTimes {
             let old = rows[step - 1]
             let new = rows[step]
             let size = old.offset - new.offset
-            var margin = min(size, Self.maxDoubtSeconds)
+            var secondsBefore = min(size, Self.maxDoubtSeconds)
+            var secondsAfter = secondsBefore
             if size > Self.maxCorrectionSeconds {
                 // The error began after `before`, or it ended at `after`. A clock that has returned exactly tells which.
                 let before = rows[..<step].lastIndex { $0.offset <= new.offset }
@@ -81,9 +82,12 @@ extension RevisionTimes {
                 if let before, wasAhead || !wasBehind { doubted.formUnion(before + 1..<step) }
                 if let after, wasBehind || !wasAhead { doubted.formUnion(step..<after) }
                 if before == nil, after == nil { doubted.formUnion(0..<step) }
-                if wasAhead || wasBehind { margin = 1 }
+                if before != nil || wasBehind { secondsBefore = 1 }
+                if wasAhead || wasBehind { secondsAfter = 1 }
             }
-            if [old.last, new.first, new.first + size].contains(where: { abs(second - $0) <= margin }) {
+            if [old.last, new.first, new.first + size].contains(where: {
+                (-secondsBefore...secondsAfter).contains(second - $0)
+            }) {
                 throw AmbiguousTime()
             }
         }

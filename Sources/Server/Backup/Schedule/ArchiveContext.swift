@@ -229,7 +229,8 @@ final class ArchiveContext: Sendable {
     /// What this member has listed and uploaded.
     var ownReport: ArchiveReport {
         var report = progress.withLock { progress in
-            let window = progress.listing.window
+            let isIntact = progress.lostThrough < progress.run?.runStart ?? 0
+            let window = progress.listing.window(continuedBy: isIntact ? progress.run : nil)
             var report = ArchiveReport(window, at: clock.wallTime().wholeSeconds)
             guard let run = progress.run else { return report }
             report.timelineID = run.timelineID

@@ -8,12 +8,23 @@ struct ArchiveListing {
         fileprivate let superseded: Set<ChangesName>
     }
 
-    /// The newest window.
-    private(set) var window: Timeline.Window?
+    private var windows: [Timeline.Window] = []
     private var scanned = Timeline(id: 0, bases: [], changes: [])
     private var added: Set<ChangesName> = []
     private var lastBegun = 0
     private var lastFinished = 0
+
+    /// The newest window.
+    var window: Timeline.Window? { windows.last }
+
+    /// The same, unless that is a base backup which has only overtaken the uploads of a run of changes. It will join their window.
+    func window(continuedBy run: ArchiveEnd?) -> Timeline.Window? {
+        guard let run, let newest = windows.last, newest.bases.count == 1, newest.lastIndex == newest.bases[0].index,
+            let before = windows.dropLast().last, before.lastIndex >= run.runStart,
+            before.lastIndex > before.bases[0].index
+        else { return window }
+        return before
+    }
 
     mutating func beginScan() -> Scan {
         lastBegun += 1
@@ -25,15 +36,15 @@ struct ArchiveListing {
         lastFinished = scan.number
         scanned = timeline
         added.subtract(scan.superseded)
-        updateWindow()
+        updateWindows()
     }
 
     mutating func add(_ changes: [ChangesName]) {
         added.formUnion(changes)
-        updateWindow()
+        updateWindows()
     }
 
-    private mutating func updateWindow() {
-        window = Timeline(id: scanned.id, bases: scanned.bases, changes: scanned.changes + added).windows.last
+    private mutating func updateWindows() {
+        windows = Timeline(id: scanned.id, bases: scanned.bases, changes: scanned.changes + added).windows
     }
 }
