@@ -166,6 +166,7 @@ import Testing
 
     @Test func twoHundredConsolesMayBeOpenAndAClosedOneMakesRoom() throws {
         try withStillNode(options: { $0.http.hasConsole = true }) { still in
+            still.server.startMonitor()
             let calls = try (0..<200).map { _ in try InProcessCall(still, .consoleFigures) }
             _ = try #require(calls.last).take(Moonraftpb_ConsoleFiguresResponse.self)
             #expect(try still.outcome(.consoleFigures).code == .resourceExhausted)
@@ -176,6 +177,7 @@ import Testing
 
     @Test func aConsoleThatWasOpenedWithoutAUserEndsWhenUsersAreNeeded() throws {
         try withStillNode(options: { $0.http.hasConsole = true }) { still in
+            still.server.startMonitor()
             let node = still.node
             let call = try InProcessCall(still, .consoleActivity) {
                 node.status.replicated.authRevision.store(1, ordering: .releasing)

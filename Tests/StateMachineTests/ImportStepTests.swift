@@ -187,7 +187,7 @@ import Testing
         let rejected = Command.Kind.allCases.filter {
             machine.apply(Command.encode(kind: $0, body: [UInt8]())).error == .importing
         }
-        let expected: [UInt8] = Array(1...7) + Array(12...22)
+        let expected: [UInt8] = Array(1...7) + Array(12...22) + [39]
         #expect(rejected.map(\.rawValue) == expected)
     }
 }

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from accounts import password
 from certificates import Authority
 from cluster import Cluster
 from gateway import ask
@@ -111,9 +112,11 @@ def test_one_member_has_other_authorities_plugins_and_another_token_key(tmp_path
     with Production(tmp_path, PATIENT) as cluster:
         odd = cluster.members[2]
         for member in cluster.members:
-            key = member.directory / "token.key"
+            users, key = member.directory / "users.toml", member.directory / "token.key"
+            (member.directory / "password").write_text(password("root"))
+            users.write_text('enabled = true\n[[user]]\nname = "root"\nroles = ["root"]\npassword-file = "password"\n')
             key.write_text(("b" if member is odd else "a") * 32)
-            member.flags += ["--auth-token", "jwt,sign-method=HS256,priv-key=%s" % key]
+            member.flags += ["--auth.users-file", str(users), "--auth-token", "jwt,sign-method=HS256,priv-key=%s" % key]
         both = tmp_path / "both.crt"
         both.write_text("".join(Path(each.path("ca.crt")).read_text() for each in (cluster.authority, Authority(tmp_path / "other"))))
         plugins = Plugins(tmp_path / "local")

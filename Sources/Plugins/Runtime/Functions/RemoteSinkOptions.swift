@@ -38,7 +38,7 @@ struct RemoteSinkOptions {
             case "format":
                 guard pair.value.string == "cloudevents" || pair.value.pairs != nil else {
                     throw HostError(
-                        #"format must be "cloudevents" or a table, as from require("moonraft.formats.json")()"#)
+                        #"format must be "cloudevents", or a table with the function encode"#)
                 }
             case "source": source = try Self.string(pair)
             case "batch": target.batch = Int(try Self.number(pair, 1...1000))
