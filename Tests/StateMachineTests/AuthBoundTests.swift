@@ -82,7 +82,7 @@ import Testing
         machine.add(user: "u")
         // An owner that may write nothing loses the use of its lease.
         machine.add(user: "writer", AuthPermission(.write, "b"))
-        machine.apply(Command.userGrantRole("u", to: "writer", caller: machine.root))
+        machine.apply(Command.userGrantRole("writer", to: "u", caller: machine.root))
         machine.apply(Command.leaseGrant(id: 1, ttlSeconds: 60, caller: machine.caller("u")))
         machine.put(Put("a", lease: 1), as: machine.root)
         machine.apply(Command.roleDelete("u", caller: machine.root))
