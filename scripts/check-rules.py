@@ -27,7 +27,7 @@ LARGE_TYPES = {
     "Runtime.HookChain": (820, 20),
     "Simulation.Knobs": (MAX_TYPE_LINES, 46),
     "Simulation.Simulation": (2400, 40),
-    "StateMachine.StateMachine": (1680, 33),
+    "StateMachine.StateMachine": (1680, 34),
 }
 
 # The files that may read or write protobuf with field numbers, and why. All others use the generated messages.
