@@ -153,6 +153,17 @@ import Testing
         #expect(machine.apply(login).error == .authenticationFailed)
     }
 
+    @Test func theSameHashAgainEndsNoSession() {
+        let machine = Machine()
+        machine.enableAuth()
+        let change = { machine.apply(Command.userChangePassword("root", passwordHash: "i", caller: machine.root)) }
+        #expect(change().effect == .authChanged(AuthChange(kind: .userChangePassword, name: "root")))
+        let before = machine.state.auth
+        let again = change()
+        #expect(again.error == nil && again.effect == ApplyEffect.none)
+        #expect(machine.state.auth == before)
+    }
+
     @Test func aPlainPasswordIsNotTakenFromTheLog() {
         let machine = Machine()
         let request: [UInt8] = [10, 1, 117, 18, 1, 112]

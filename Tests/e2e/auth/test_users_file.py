@@ -80,6 +80,23 @@ def test_a_hash_stands_for_the_password(apply):
             apply(ROOT_USER + APP % "read")
 
 
+def test_a_repeated_hash_changes_nothing_and_keeps_sessions(apply):
+    hashed = ROOT_USER + (APP % "read").replace('password-variable = "APP_PASSWORD"', 'password-hash = "%s"' % accounts.HASH)
+    apply(ROOT_USER + APP % "read")
+    assert apply(hashed) == ["set the password of user app"]
+    with Client(apply.address) as client:
+        token = accounts.token(client, "app", "hashed")
+    assert apply(hashed) == ["nothing to change"]
+    run([moonctl_binary(), "--endpoints", apply.address, "--auth-jwt-token", token, "get", "/app/key"])
+
+
+def test_the_caller_can_give_itself_another_hash(apply):
+    apply(ROOT_USER)
+    hashed = ROOT_USER.replace('password-file = "root.password"', 'password-hash = "%s"' % accounts.HASH)
+    assert apply(hashed, "--user", "root:" + accounts.password("root")) == ["set the password of user root"]
+    assert apply(hashed, "--user", "root:hashed") == ["nothing to change"]
+
+
 def test_a_user_without_a_password_cannot_get_one_unnoticed(apply):
     apply(ROOT_USER + (APP % "read").replace('password-variable = "APP_PASSWORD"', ""))
     assert "was created without a password" in apply(ROOT_USER + APP % "read", check=False)[-1]

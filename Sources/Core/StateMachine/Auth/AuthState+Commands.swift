@@ -33,6 +33,8 @@ extension AuthState {
             // A user without a password never gets one.
             if user.hasPassword {
                 if request.passwordHash.isEmpty { throw .malformed }
+                // Each new hash has a new salt, so only a repeated `moonctl auth apply` sends the same one.
+                if request.passwordHash == user.passwordHash { return false }
                 user.passwordHash = request.passwordHash
             }
             user.sessionsSince = revision + 1

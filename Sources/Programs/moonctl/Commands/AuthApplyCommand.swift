@@ -76,11 +76,13 @@ struct AuthApplyCommand: ClientCommand {
         let caller: String? = if case .password(let user, _) = session.options.credentials?.kind { user } else { nil }
         let present = try await read(session, verifying: wanted)
         let changes = AccountChange.plan(from: present, to: wanted, caller: caller)
+        var hasChanged = false
         for change in changes {
-            if !dryRun { try await make(change, session) }
+            if !dryRun, try await !make(change, session) { continue }
+            hasChanged = true
             session.line(dryRun ? "would \(change)" : "\(change)")
         }
-        if changes.isEmpty { session.line("nothing to change") }
+        if !hasChanged { session.line("nothing to change") }
         guard !dryRun, wanted.isEnabled ?? present.isEnabled == true else { return }
         // As in etcd, the call succeeds without effect for a user that was created without a password.
         for case .setPassword(.plain(let password), let name) in changes
@@ -137,10 +139,21 @@ struct AuthApplyCommand: ClientCommand {
 
     // MARK: Writing
 
-    private func make(_ change: AccountChange, _ session: Session) async throws(CommandError) {
+    /// - Returns: false if the user had that hash already. A cluster tells no hash, but its auth revision then stays.
+    private func make(_ change: AccountChange, _ session: Session) async throws(CommandError) -> Bool {
+        let before: UInt64? = if case .setPassword(.hash, _) = change { await authRevision(session) } else { nil }
         let (method, request) = Self.call(for: change)
         // All these responses consist of a header.
         let _: Etcdserverpb_AuthEnableResponse = try await session.call(method, request) { "\(change): \($0)" }
+        guard let before else { return true }
+        return await authRevision(session) != before
+    }
+
+    /// Nil if the call fails, as it does after a change of the caller's own password.
+    private func authRevision(_ session: Session) async -> UInt64? {
+        let status: Etcdserverpb_AuthStatusResponse? = try? await session.call(
+            .authStatus, Etcdserverpb_AuthStatusRequest())
+        return status?.authRevision
     }
 
     private static func call(for change: AccountChange) -> (Method, any SwiftProtobuf.Message) {
