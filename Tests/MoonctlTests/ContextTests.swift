@@ -48,6 +48,24 @@ struct ContextTests {
         #expect(file.current.isEmpty && file["prod"] == nil)
     }
 
+    @Test func anImportAsksAboutTheDomainThatOverridesTheEndpoints() {
+        func place(_ domain: String) -> String {
+            ClusterContext(name: "a", values: ["endpoints": "b:1", "discovery-srv": domain]).place
+        }
+        #expect(place("example.com") == "SRV records of example.com")
+        #expect(place("") == "b:1")
+    }
+
+    @Test func anotherSpellingOfAnEndpointDoesNotDropTLS() throws {
+        for (text, hasOptions) in [
+            ("10.0.0.1:2379", false), ("http://10.0.0.1:2379", true), ("http://10.0.0.2:2379", true),
+        ] {
+            #expect(throws: CommandError.self) { try prod.requireTLS(of: [text], hasOptions: hasOptions) }
+        }
+        try prod.requireTLS(of: ["10.0.0.1:2379", "http://10.0.0.3:2379"], hasOptions: true)
+        try prod.requireTLS(of: ["https://10.0.0.1:2379", "http://10.0.0.2:2379"], hasOptions: false)
+    }
+
     @Test func errorsInTheFileHaveAPlace() {
         for (text, message) in [
             ("[context.a]\nendpoint = \"b:1\"\n", "f:2:1: a context has no endpoint"),

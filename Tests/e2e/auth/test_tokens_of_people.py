@@ -112,6 +112,19 @@ def test_a_stored_token_belongs_to_its_command_and_its_cluster(ctl, member):
     assert ctl.files() == []
 
 
+def test_a_command_outside_a_context_never_gets_the_token_of_an_earlier_run(ctl):
+    for name in ("ann", "bob"):
+        ctl.env["TOKEN"] = token(sub=name)
+        assert "User: " + name in ctl("auth whoami", "--token-command=echo $TOKEN").stdout
+    assert ctl.files() == []
+
+
+def test_no_token_goes_to_a_tls_endpoint_in_plain_text(ctl, member):
+    ctl("context add work --replace --endpoints=https://" + member.address, ctl.command)
+    assert "without TLS" in ctl("get /shop/a --endpoints=" + member.address, code=128).stderr
+    assert ctl.runs() == 0
+
+
 def test_a_rejected_token_is_replaced_even_if_that_takes_longer_than_a_request(ctl):
     ctl.prints("opaque")
     done = ctl("get /shop/a", code=1)

@@ -44,18 +44,19 @@ struct GlobalOptions: Sendable {
             guard [flags.user, flags.password, flags.authJwtToken].allSatisfy({ $0?.isEmpty ?? true }) else {
                 throw .badArguments("--token-command cannot be used with --user, --password or --auth-jwt-token")
             }
-            let cluster =
-                if let context, context.covers(endpoints) { context.place } else {
-                    endpoints.sorted().joined(separator: ",")
-                }
-            let source = TokenSource(
-                TokenCommand(line, commandTimeout: commandTimeout),
-                TokenFile(owner: context?.name ?? cluster, origin: "\(cluster)\n\(line)"))
+            // Only a context stands for one identity. On a command line, the same words can mean another user each time.
+            var file: TokenFile?
+            if let context, context.tokenCommand == line {
+                let cluster = context.covers(endpoints) ? context.place : endpoints.sorted().joined(separator: ",")
+                file = TokenFile(owner: context.name, origin: "\(cluster)\n\(line)")
+            }
+            let source = TokenSource(TokenCommand(line, commandTimeout: commandTimeout), file)
             credentials = Credentials(kind: .command { try await source.token(otherThan: $0) })
-            return
+        } else {
+            credentials = try Self.credentials(
+                user: flags.user ?? "", password: flags.password ?? "", token: flags.authJwtToken ?? "")
         }
-        credentials = try Self.credentials(
-            user: flags.user ?? "", password: flags.password ?? "", token: flags.authJwtToken ?? "")
+        if credentials != nil { try context?.requireTLS(of: endpoints, hasOptions: tls != nil) }
     }
 
     /// In etcdctl's form, but without credentials.

@@ -34,8 +34,11 @@ struct ClusterContext: Equatable, Sendable {
 
     var endpoints: [String] { values["endpoints"]?.split(separator: ",").map(String.init) ?? [] }
 
-    /// The cluster's address, for display.
-    var place: String { values["endpoints"] ?? values["discovery-srv"].map { "SRV records of \($0)" } ?? "" }
+    /// The cluster's address, for display. As among flags, a domain overrides the endpoints.
+    var place: String {
+        if let domain = values["discovery-srv"], !domain.isEmpty { return "SRV records of \(domain)" }
+        return values["endpoints"] ?? ""
+    }
 
     /// The user without the password.
     var user: String { values["user"]?.split(separator: ":").first.map(String.init) ?? "" }
@@ -64,6 +67,17 @@ struct ClusterContext: Equatable, Sendable {
     func covers(_ endpoints: [String]) -> Bool {
         let own = Set(self.endpoints.map(Endpoint.place))
         return endpoints.allSatisfy { own.contains(Endpoint.place($0)) }
+    }
+
+    /// Another spelling of an endpoint, such as one without `https://`, must not send credentials in plain text.
+    func requireTLS(of given: [String], hasOptions: Bool) throws(CommandError) {
+        func usesTLS(_ text: String) -> Bool? { (try? Endpoint(text))?.usesTLS(hasOptions: hasOptions) }
+        for text in given where usesTLS(text) == false && !endpoints.contains(text) {
+            let place = Endpoint.place(text)
+            if let own = endpoints.first(where: { Endpoint.place($0) == place && usesTLS($0) == true }) {
+                throw .badArguments("\(text) would get credentials without TLS; the context \(name) has \(own)")
+            }
+        }
     }
 
     // MARK: TOML

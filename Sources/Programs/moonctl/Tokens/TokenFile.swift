@@ -23,7 +23,7 @@ struct TokenFile: Sendable {
 
     /// Nil without a home directory.
     ///
-    /// - Parameter owner: the name of the context, or without one the endpoints.
+    /// - Parameter owner: the name of the context.
     init?(owner: String, origin: String) {
         guard let path = Self.path(of: owner) else { return nil }
         self.init(path: path, origin: origin)
