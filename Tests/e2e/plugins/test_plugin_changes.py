@@ -27,8 +27,7 @@ def members(tmp_path, binary):
         for member in made.list():
             member.plugins = Plugins(member.directory)
             member.plugins.write("limit", ["admit_validate"], LIMIT % 10)
-            # A file from before 0.3.0 may say so.
-            member.plugins.bind('[peers]\nplugin-mismatch = "refuse"\n\n' + BINDING % 5)
+            member.plugins.bind(BINDING % 5)
             member.flags = ["--config", str(member.plugins.config)]
         made.start()
         # They can agree on a leader before the two followers have met.
