@@ -71,6 +71,22 @@ struct RecordedSettingsTests {
         #expect(member.store.bases.count == 2)
     }
 
+    @Test(arguments: [false, true]) func anArchiveThatTheWriterDoesNotShareDoesNotStopSilently(isShared: Bool) throws {
+        let member = try writer()
+        if isShared { try record(1, in: member) }
+        var named = try member.record.naming(1, replacesFailed: false)
+        named.state = .working
+        try member.propose(named)
+        try member.backUp(times: 2)
+        #expect(member.warnings(with: "gets no backups").count == (isShared ? 0 : 1))
+    }
+
+    @Test(arguments: [(100_000, true), (Int.max, false)])
+    func aRecordedKeepCannotOverflow(keep: Int, isRead: Bool) {
+        let name = SettingsName(cluster: 1, member: 2, number: 3, keep: keep, retentionSeconds: 0, keptSeconds: 0)
+        #expect((SettingsName(name.text) == name) == isRead)
+    }
+
     @Test(arguments: ["-i7-t9.db", ".db", "-i7-kab.db.age"]) func anArchiveOfAnOlderReleaseIsLeftAlone(end: String)
         throws
     {

@@ -175,6 +175,27 @@ struct RetentionTests {
         #expect(member.store.bases.count == 3 && member.warnings(with: "has shortened its retention").count == 1)
     }
 
+    @Test func aLoweredRetentionIsLoggedAlsoIfTheStoreDoesNotRecordIt() throws {
+        let member = try member(backups: 7, retentionHours: 72)
+        member.options.retentionSeconds = 2 * 3_600
+        member.store.quirks.rejected = SettingsName.prefix
+        try member.restart()
+        try member.backUpIfDue()
+        try member.backUp()
+        #expect(member.store.bases.count == 3 && member.warnings(with: "has shortened its retention").count == 1)
+    }
+
+    @Test func aWallClockThatRunsFastDeletesNothingEarly() throws {
+        let member = try member(backups: 3, retentionHours: 10)
+        try member.put("key")
+        // The table takes each second of such a clock for rounding, so it records no step.
+        var entry = Command.encode(kind: .put, body: [10, 1, 65])
+        Command.stamp(&entry, second: member.second + 11 * 3_600, elapsed: 11 * 3_600)
+        try member.apply(entry)
+        try member.backUp()
+        #expect(member.store.bases.count == 4)
+    }
+
     @Test func theLogTellsTheAgeOfBackupsAfterARestart() throws {
         let member = try member(backups: 3, retentionHours: 10)
         try member.put("key")

@@ -27,15 +27,15 @@ struct SettingsName: Hashable, Sendable {
 }
 
 extension SettingsName {
-    /// Nil for any other file.
+    /// Nil for any other file, and for a `keep` whose product with an interval could overflow.
     init?(_ file: String) {
         let parts = file.dropFirst(Self.prefix.count).prefix { $0 != "." }.split(separator: "-")
         guard parts.count >= 6, let cluster = UInt64(parts[0], radix: 16), let member = UInt64(parts[1], radix: 16),
-            let number = UInt32(parts[2].dropFirst()), let keep = Int(parts[3]), let retention = Int64(parts[4]),
+            let number = UInt32(parts[2].dropFirst()), let keep = Int32(parts[3]), let retention = Int64(parts[4]),
             let kept = Int64(parts[5])
         else { return nil }
         self.init(
-            cluster: cluster, member: MemberID(member), number: number, keep: keep, retentionSeconds: retention,
+            cluster: cluster, member: MemberID(member), number: number, keep: Int(keep), retentionSeconds: retention,
             keptSeconds: kept, recipients: parts.dropFirst(6).first.flatMap { UInt32($0.dropFirst(), radix: 16) })
         if text != file { return nil }
     }

@@ -20,8 +20,8 @@ final class ArchiveContext: Sendable {
         var recipients: Result<[AgeRecipient], ArchiveError>?
         /// When this member first tried to record its settings.
         var recordedAt: Instant?
-        /// Whether the log has said that the archive keeps more than this member's settings.
-        var hasWarnedOfRetention = false
+        /// What the log has said already about the recorded settings.
+        var warned: Set<SettingsWarning> = []
         /// Base backups that are still listed, but count as missing.
         var damaged: Set<String> = []
         /// The archive has lost objects up to this entry, which this member had written.
@@ -46,6 +46,8 @@ final class ArchiveContext: Sendable {
                 ?? true
         }
     }
+
+    enum SettingsWarning { case shortened, lengthened, writtenElsewhere }
 
     /// How long the members need to record their settings, after a common start or a change for all.
     static let settlingTime = Duration.seconds(3)
@@ -183,11 +185,14 @@ final class ArchiveContext: Sendable {
             view.members.count > 1
             && progress.withLock { $0.recordedAt.map { clock.now() < $0 + Self.settlingTime } } != false
         var result = settings.lengthening(options)
-        if !isSettling, result.keep > options.keep || result.keptSeconds > options.keptSeconds,
-            !progress.withLock({ exchange(&$0.hasWarnedOfRetention, with: true) })
-        {
-            node.report(
-                .note(.warning, "another member keeps backups for longer than this one, so its retention applies"))
+        if !isSettling, result.keep > options.keep || result.keptSeconds > options.keptSeconds {
+            warnOnce(.lengthened, "another member keeps backups for longer than this one, so its retention applies")
+        }
+        if !isSettling, let record, record.state == .working, !settings.includes(record.member) {
+            warnOnce(
+                .writtenElsewhere,
+                "\(store.location) gets no backups, because the member that writes them uses another place. Give all "
+                    + "members one backup.folder that they share, or set backup.every-member")
         }
         let choice: RecordedSettings.Recipients
         do {
@@ -213,15 +218,18 @@ final class ArchiveContext: Sendable {
     /// The next scan repeats it after a failure. That must not stop this one, which may make room in a full store.
     private func record(_ settings: RecordedSettings, on workers: StoreWorkers) {
         progress.withLock { $0.recordedAt = $0.recordedAt ?? clock.now() }
-        guard !settings.isRecorded,
-            (try? workers.run { [store, options] _ in try store.record(settings, recipients: options.recipients) })
-                != nil,
-            let old = settings.replaced.last, old.keep > options.keep || old.keptSeconds > options.keptSeconds
+        if settings.isRecorded { return }
+        try? workers.run { [store, options] _ in try store.record(settings, recipients: options.recipients) }
+        guard let old = settings.replaced.last, old.keep > options.keep || old.keptSeconds > options.keptSeconds
         else { return }
         let text =
             "this member has shortened its retention of backups from \(old.keptSeconds) s and \(old.keep) base backups to "
             + "\(options.keptSeconds) s and \(options.keep); that applies once no other member of the archive keeps more"
-        node.report(.note(.warning, text))
+        warnOnce(.shortened, text)
+    }
+
+    private func warnOnce(_ warning: SettingsWarning, _ text: String) {
+        if progress.withLock({ $0.warned.insert(warning).inserted }) { node.report(.note(.warning, text)) }
     }
 
     // MARK: Status
@@ -293,8 +301,11 @@ final class ArchiveContext: Sendable {
                 progress.withLock { $0.timelineIDs.formUnion(left.map { $0.id &+ 1 }) }
                 continue
             }
-            // The log has also measured the time before this member's start.
-            if let newest = plan.names.last, let time = plan.names.map(\.steadyTime).max() {
+            // Only the log has measured the time before this member's start. It counts no further, because it cannot tell a wall
+            // clock that runs fast from rounding.
+            if let newest = plan.names.last, newest == progress.withLock({ $0.steadyClock.inherited }),
+                let time = plan.names.map(\.steadyTime).max()
+            {
                 let times = try calls.appliedLog(from: node.status.appliedIndex.load(ordering: .relaxed)).times
                 plan.steadyTime = max(plan.steadyTime, time + 1000 * times.leastAge(of: newest.revision))
             }

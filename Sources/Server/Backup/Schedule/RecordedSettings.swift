@@ -37,6 +37,9 @@ struct RecordedSettings {
         isEncrypted = files.contains { BackupName($0)?.recipients != nil }
     }
 
+    /// Whether this member of the cluster uses the archive.
+    func includes(_ member: MemberID) -> Bool { current.contains { $0.member == member } }
+
     /// The options with the longest retention of any member. So a shorter one applies only when all members have it.
     func lengthening(_ options: BackupOptions) -> BackupOptions {
         var options = options

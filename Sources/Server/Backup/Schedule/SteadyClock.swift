@@ -6,11 +6,15 @@ import MoonraftBase
 struct SteadyClock {
     /// The last base backup that this member has made, and when it got its time.
     var made: (name: BackupName, at: Instant)?
+    /// The newest base backup at the first reading. This member has not measured its whole age.
+    private(set) var inherited: BackupName?
+    private var isFirstReading = true
     /// The newest base backup and its time, and a moment that is certain to be no earlier.
     private var anchor: (name: BackupName, time: Int64, at: Instant)?
 
     /// - Parameter bases: oldest first.
     mutating func read(_ bases: [BackupName], now: Instant) -> Int64 {
+        if exchange(&isFirstReading, with: false) { inherited = bases.last }
         guard let newest = bases.last, let time = bases.map(\.steadyTime).max() else { return 0 }
         if let anchor, anchor.name == newest, anchor.time == time { return time + (now - anchor.at).wholeMilliseconds }
         let at = made.flatMap { $0.name == newest && newest.steadyTime == time ? $0.at : nil } ?? now
