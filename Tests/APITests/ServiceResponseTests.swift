@@ -246,6 +246,7 @@ import Testing
                     try InProcessCall(still, method, from: "10.0.0.7").end()?.code == .permissionDenied, "\(method)")
             }
             #expect(try InProcessCall(still, .pluginList).end() == .ok)
+            still.server.startMonitor()
             let statistics = try InProcessCall(still, .consoleFigures, from: "10.0.0.7")
             #expect(try statistics.take(Moonraftpb_ConsoleFiguresResponse.self).leader == still.node.memberID.rawValue)
             try statistics.cancel()
