@@ -144,7 +144,9 @@ struct RevisionOptions: ParsableArguments {
         if let bump, bump > 0 {
             print("An earlier restore may have used these revisions. Without --bump-revision, they are always new")
         }
-        if restore.checked != nil || !settings.backup.directory.isEmpty {
+        if outcome.isFromOlderRelease {
+            print("Give the cluster a new backup.folder. It makes no backups in the archive of an older release")
+        } else if restore.checked != nil || !settings.backup.directory.isEmpty {
             print(
                 "If the cluster's id has changed, it makes no backups in the old archive. Give it a new backup.folder, "
                     + "or set backup.allow-cluster to \(outcome.clusterID.hexadecimal)")
