@@ -39,8 +39,8 @@ import Testing
 
     @Test func aSessionIsValidFromTheRevisionOfItsPasswordOn() {
         machine.enableAuth()
-        for change in [Command.userAdd, Command.userChangePassword] {
-            machine.apply(change("u", "h", machine.root))
+        for (change, hash) in zip([Command.userAdd, Command.userChangePassword], ["h", "i"]) {
+            machine.apply(change("u", hash, machine.root))
             let revision = machine.state.auth.revision
             #expect(
                 machine.apply(Command.authenticate("u", token: "t", revision: revision - 1)).error == .authRevisionOld)
