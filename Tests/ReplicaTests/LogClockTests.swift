@@ -40,6 +40,16 @@ import Testing
         }
     }
 
+    @Test(arguments: [1, 2, 5]) func aClockThatRunsFastDoesNotSpeedUpSteadyTime(ticksPerGainedSecond: Int) throws {
+        let cluster = try cluster()
+        for _ in 0..<150 / ticksPerGainedSecond {
+            try cluster.pass(ticks: ticksPerGainedSecond)
+            cluster.clockErrors[1, default: 0] += 1
+            try cluster.put("k", by: 1)
+        }
+        #expect((10...15).contains(try cluster.replica(1).machine.times.leastAge(of: 1)))
+    }
+
     @Test func restartsWithWrongClocksDoNotRestartTheWaitForACompaction() throws {
         let cluster = try cluster()
         try write(seconds: 19, cluster)

@@ -10,9 +10,12 @@ package struct LogClock {
         let instant: Instant
     }
 
+    /// Rounding can put the table's steady time up to a second ahead of real time. A clock that runs fast goes beyond this.
+    private static let maxLead = Duration.seconds(2)
+
     private var reading: Reading?
-    /// The last time that this member has put into the log.
-    private var stamped: (reading: Reading, term: Term)?
+    /// The last time that this member has put into the log, and how far steady time has gained on real time in that term.
+    private var stamped: (reading: Reading, term: Term, lead: Duration)?
     /// The newest row of the table, with the time and the revision at which this member first saw it.
     private var observed: (row: RevisionTimes.Row, at: Instant, revision: Int64)?
 
@@ -50,11 +53,12 @@ package struct LogClock {
         throws(ProposalError) -> Range<LogIndex>
     {
         guard let reading, needsStamp(at: reading, term: raft.term),
-            let first = entries.first, first.count + Command.timeSize <= raft.configuration.maxEntryBytes
+            let first = entries.first, first.count + Command.timeSize <= raft.configuration.maxEntryBytes,
+            let (elapsed, lead) = measure(reading, raft, machine)
         else { return try raft.propose(entries) }
-        Command.stamp(&entries[0], second: reading.second, elapsed: elapsed(until: reading.instant, raft, machine))
+        Command.stamp(&entries[0], second: reading.second, elapsed: elapsed)
         let range = try raft.propose(entries)
-        stamped = (reading, raft.term)
+        stamped = (reading, raft.term, lead)
         return range
     }
 
@@ -64,9 +68,29 @@ package struct LogClock {
         return reading.instant.nanoseconds > stamped.reading.instant.nanoseconds &+ 1_000_000_000
     }
 
-    /// See ``EntryTime/elapsed``.
-    private func elapsed(until now: Instant, _ raft: borrowing RaftCore, _ machine: StateMachine) -> Int64 {
-        if let stamped, stamped.term == raft.term { return Self.rounded(now - stamped.reading.instant) }
+    /// The ``EntryTime/elapsed`` of the next time, and the lead after it.
+    ///
+    /// - Returns: nil if the wall clock runs fast, but the table would take its gain for rounding. A later entry shows a step.
+    private func measure(_ reading: Reading, _ raft: borrowing RaftCore, _ machine: StateMachine) -> (Int64, Duration)?
+    {
+        guard let stamped, stamped.term == raft.term else {
+            return (elapsedSinceEarlierTerm(until: reading.instant, raft, machine), .zero)
+        }
+        let real = reading.instant - stamped.reading.instant
+        let time = EntryTime(second: reading.second, elapsed: Self.rounded(real))
+        let isStep = time.step(after: stamped.reading.second) != 0
+        let counted = isStep ? time.elapsed : reading.second - stamped.reading.second
+        let lead = stamped.lead + .seconds(counted) - real
+        if lead <= Self.maxLead { return (time.elapsed, max(lead, .zero - Self.maxLead)) }
+        // Reporting less than has passed gives the lead back.
+        let shorter = EntryTime(second: reading.second, elapsed: (real - stamped.lead).wholeSeconds)
+        guard shorter.step(after: stamped.reading.second) != 0 else { return nil }
+        return (shorter.elapsed, stamped.lead + .seconds(shorter.elapsed) - real)
+    }
+
+    private func elapsedSinceEarlierTerm(until now: Instant, _ raft: borrowing RaftCore, _ machine: StateMachine)
+        -> Int64
+    {
         guard let observed, observed.row == machine.times.newestRow else { return 0 }
         for index in stride(from: machine.appliedIndex + 1, through: raft.log.lastIndex, by: 1) {
             guard let entry = raft.log.entry(at: index), Command.time(of: entry.data) == nil else { return 0 }

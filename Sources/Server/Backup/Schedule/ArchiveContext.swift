@@ -301,8 +301,7 @@ final class ArchiveContext: Sendable {
                 progress.withLock { $0.timelineIDs.formUnion(left.map { $0.id &+ 1 }) }
                 continue
             }
-            // Only the log has measured the time before this member's start. It counts no further, because it cannot tell a wall
-            // clock that runs fast from rounding.
+            // Only the log has measured the time before this member's start.
             if let newest = plan.names.last, newest == progress.withLock({ $0.steadyClock.inherited }),
                 let time = plan.names.map(\.steadyTime).max()
             {
