@@ -48,6 +48,8 @@ extension Simulation {
     func logDone(_ id: MemberID, _ run: Int) {
         guard let (member, process) = process(id, run) else { return }
         if now < member.stalledUntil { return schedule(.logDone(id, run: run), after: knobs.tick) }
+        // The next stall must not count from the beginning of this one.
+        process.stalledSince = nil
         let jobs = Array(process.logQueue.prefix(process.logJobsUnderWay))
         do {
             try write(jobs.map(\.job), process.wal)
