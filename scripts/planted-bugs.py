@@ -107,22 +107,33 @@ def build():
     return str(BUILD / "release/moonraft-sim")
 
 
-def find(program, name, seeds, only_mistakes, expected):
-    """Returns whether the simulator found the bug, and prints where."""
-    start = time.monotonic()
+def first_failure(program, name, seeds, only_mistakes):
+    """The first of these seeds that fails with the bug, and its message; None if all pass."""
     # Without a backtrace, a trap ends the process at once.
     run = subprocess.run(
-        [program, "--seeds", "1..%d" % seeds, "--stop"] + ["--only-mistakes"] * only_mistakes,
+        [program, "--seeds", "%d..%d" % (seeds[0], seeds[-1]), "--stop"] + ["--only-mistakes"] * only_mistakes,
         stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace",
         env={VARIABLE: name, "SWIFT_BACKTRACE": "enable=no"})
+    if run.returncode == 0:
+        return None
     reason = re.search(r"^.*Fatal error.*$|^seed \d+ (FAILED|trapped).*$", run.stdout, re.M)
     seed = re.search(r"^seed (\d+) (?:FAILED|trapped)", run.stdout, re.M)
-    found = bool(run.returncode != 0 and reason and re.search(expected, reason[0]))
-    if found:
-        verdict = "seed %s" % (seed[1] if seed else "?")
-    else:
-        verdict = "ANOTHER FAILURE" if run.returncode != 0 else "NOT FOUND in %d seeds" % seeds
-    print("%-32s %-10s %5.1f s  %s" % (name, verdict, time.monotonic() - start, reason[0][:150] if reason else ""), flush=True)
+    return int(seed[1]) if seed else seeds[-1], reason[0] if reason else ""
+
+
+def find(program, name, count, only_mistakes, expected):
+    """Returns whether the simulator found the bug, and prints where.
+
+    Most bugs can violate several properties, so the search goes on after a seed that fails in another way.
+    """
+    start, seeds = time.monotonic(), range(1, count + 1)
+    found, verdict, reason = False, "NOT FOUND in %d seeds" % count, ""
+    while seeds and not found and (failure := first_failure(program, name, seeds, only_mistakes)):
+        seed, reason = failure
+        found = bool(re.search(expected, reason))
+        verdict = "seed %d" % seed if found else "ONLY OTHER FAILURES"
+        seeds = range(seed + 1, count + 1)
+    print("%-32s %-10s %5.1f s  %s" % (name, verdict, time.monotonic() - start, reason[:150]), flush=True)
     return found
 
 
