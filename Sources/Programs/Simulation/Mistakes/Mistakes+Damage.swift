@@ -57,8 +57,11 @@ extension Simulation {
         guard change(.add(learner), until: { $0.contains(learner.id) }) else { return }
         pass(timeouts: 1...2)
         hold([followers[1]])
-        // Without the leader, the other follower must have an intact database.
-        guard awaitWrite(), !followers[1].backend.state.needsRepair else { return }
+        // Without the leader, the other follower must have an intact database. It must need no snapshot either, because a
+        // damaged member cannot send one.
+        guard awaitWrite(), !followers[1].backend.state.needsRepair,
+            followers[1].mirror.durableLast >= damaged.process?.replica.raft.log.snapshotIndex ?? 0
+        else { return }
         hold([leader])
         leader.fate = .lost
         release([followers[1]])
