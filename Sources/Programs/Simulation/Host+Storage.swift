@@ -48,8 +48,6 @@ extension Simulation {
     func logDone(_ id: MemberID, _ run: Int) {
         guard let (member, process) = process(id, run) else { return }
         if now < member.stalledUntil { return schedule(.logDone(id, run: run), after: knobs.tick) }
-        // The next stall must not count from the beginning of this one.
-        process.stalledSince = nil
         let jobs = Array(process.logQueue.prefix(process.logJobsUnderWay))
         do {
             try write(jobs.map(\.job), process.wal)
@@ -60,8 +58,7 @@ extension Simulation {
             checker.require(member.disk.hasFailed, "member \(id): \(error)")
             return stop(member, losesPower: hostRandom.chance(knobs.powerLossPerMille))
         }
-        process.logQueue.removeFirst(jobs.count)
-        process.logJobsUnderWay = 0
+        process.finishLogJobs()
         var last: UInt64?
         for (job, vouchesThrough) in jobs {
             guard case .persist(let batch) = job else { continue }

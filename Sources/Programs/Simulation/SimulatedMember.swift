@@ -181,3 +181,12 @@ final class SimulatedMember {
         backend.state = .lost
     }
 }
+
+extension MemberProcess {
+    /// The log has written the jobs that were under way. That ends a stall, so the next one counts from its own beginning.
+    func finishLogJobs() {
+        logQueue.removeFirst(logJobsUnderWay)
+        logJobsUnderWay = 0
+        stalledSince = nil
+    }
+}
