@@ -113,7 +113,7 @@ package final class DataVolume: Sendable {
             state.lastShortage = .now
             hasReserve.store(false, ordering: .relaxed)
             // A member serves while its database waits, but not without its log.
-            let kept = writer == .log ? 0 : budget.wantedBallastBytes(usage) - budget.marginBytes + 2 * Self.slackBytes
+            let kept = writer == .log ? 0 : budget.ballastBytesKeptForLog(usage) + 2 * Self.slackBytes
             let rest = usage.ballastBytes - missing
             if rest >= kept, shrinkBallast(to: rest) {
                 if writer == .database { extendDatabase(by: neededBytes) }

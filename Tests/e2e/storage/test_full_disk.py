@@ -258,6 +258,23 @@ def test_a_member_serves_and_starts_on_a_disk_that_a_neighbour_has_filled(tmp_pa
 
 
 @pytest.mark.long
+def test_a_full_cluster_compacts_after_a_burst_of_deletes_through_a_follower(tmp_path, mount):
+    site = Site(tmp_path)
+    volumes = [mount(member, 40) for member in site[:3]]
+    site.form(3)
+    _, follower, _ = site.roles()
+    with follower.client() as client:
+        put_until_full(client)
+        for volume in volumes:
+            volume.fill()
+        with ThreadPoolExecutor(8) as pool:
+            list(pool.map(client.delete, [b"absent" * 5000] * 800))
+        client.compact(client.delete(b"d/", b"d0").header.revision, physical=True)
+        for volume in volumes:
+            volume.free()
+        until(lambda: client.put(b"again"))
+
+
 def test_a_majority_with_room_goes_on_and_the_full_leader_comes_back(tmp_path, mount):
     site = Site(tmp_path)
     volumes = {member.name: mount(member, 100) for member in site[:3]}

@@ -64,6 +64,12 @@ package struct DiskBudget: Equatable, Sendable {
         marginBytes + (usage.hasSpareSegment ? 0 : segmentBytes)
     }
 
+    /// The ballast that the database must leave for the next segment of the log. An old segment can become that one, but only
+    /// after a commit of the database, so the commit must not wait for it.
+    package func ballastBytesKeptForLog(_ usage: Usage) -> Int64 {
+        usage.hasSpareSegment || usage.hasOldSegments ? 0 : segmentBytes
+    }
+
     /// The space that a member needs beside its database and two segments before it accepts writes.
     package func bytesToAcceptWrites(databaseBytes: Int64, keyCount: Int) -> Int64 {
         marginBytes + headroom(databaseBytes: databaseBytes, keyCount: keyCount) + marginBytes / 2
