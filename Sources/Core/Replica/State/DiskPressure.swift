@@ -70,7 +70,8 @@ struct DiskPressure {
         return true
     }
 
-    /// Decides again whether the cluster rejects writes. Begins a round of pacing if the backend has the rounds before the last.
+    /// Decides again whether the cluster rejects writes. It also begins the next round of pacing, once the backend holds all
+    /// entries from before the current one. So at most two rounds are ever in the log but not in the backend.
     mutating func review(_ raft: RaftCore, _ participation: Participation, _ liveness: PeerLiveness) {
         if backendIndex >= min(round.start, raft.lastIndex) { round = (raft.lastIndex, 0) }
         let voters = raft.confState.voters
