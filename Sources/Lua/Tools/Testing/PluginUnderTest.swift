@@ -67,10 +67,12 @@ final class PluginUnderTest {
             configurationDirectory: package.directory, sinkDirectory: "", extensions: extensions)
         environment.clock = PluginClock(now: { clock.now }, monotonic: { clock.monotonic })
         environment.log = {
-            // This warning depends on how busy the machine is, so a test that compares log lines would fail at random.
-            if $0.message != "slow hook" { log.add($0) }
+            log.add($0)
             output.add($0)
         }
+        // The warning about a slow hook depends on how busy the machine is, so a test that compares log lines would
+        // fail at random.
+        environment.limits.slowNanoseconds = .max
         environment.openSink = { options throws(SinkError) in
             sinks.formats.withLock { $0[options.path] = options.batchFormat }
             return try MemorySink(options: options, target: sinks.at(options.path))
