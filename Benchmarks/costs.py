@@ -3,8 +3,9 @@
 
     costs.py bin/moonraft [--record]
 
-Callgrind counts both for all threads of the server but the monitor. Timers add to the counts when the run takes longer, so use an
-idle machine. The results also depend on the processor's architecture and on the compiler.
+Callgrind counts both for the whole server, except for the work that follows the clock: the monitor, the scrubber, and doctor's samples
+of requests. Other timers still add to the counts when the run takes longer, so use an idle machine. The results also depend on the
+processor's architecture and on the compiler.
 """
 
 import argparse
@@ -30,8 +31,10 @@ ALLOCATORS = ("malloc", "calloc", "realloc", "posix_memalign", "aligned_alloc")
 FLAGS = ["--heartbeat-interval", "5000", "--election-timeout", "50000", "--backend-batch-interval", "10s",
          "--backend-batch-limit", "500", "--transport.event-loops", "1", "--quota-backend-bytes", str(64 << 20),
          "--storage.map-size", "1GiB", "--log-level", "error"]
-#: The same holds for the thread that samples the member every two seconds. Only its profile has this symbol.
-MONITOR = "MoonraftDoctor7MonitorC3run"
+#: The same holds for the threads that sample the member and scrub its database. Only their profiles have these symbols.
+TIMED_THREADS = ("MoonraftDoctor7MonitorC3run", "MoonraftNode8ScrubberC3run")
+#: Doctor examines a fixed number of requests each second, which is a larger share of them on a slow machine.
+SAMPLING = "*MoonraftDoctor14OutcomeCounterC7examine*"
 
 
 def totals(text):
@@ -57,7 +60,8 @@ def count(cluster, connection, folder, method, messages):
     subprocess.run([*control, "--dump"], check=True, capture_output=True)
     threads = []
     for profile in folder.glob("profile.*"):
-        if MONITOR not in (text := profile.read_text()):
+        text = profile.read_text()
+        if not any(symbol in text for symbol in TIMED_THREADS):
             threads.append(totals(text))
         profile.unlink()
     return {name: sum(thread[name] for thread in threads) / CALLS for name in threads[0]}
@@ -71,7 +75,7 @@ def measure(server, port, folder):
     # Valgrind 3.19 cannot read the debug information of Swift's compiler.
     subprocess.run(["strip", "--strip-debug", "-o", folder / "moonraft", server], check=True)
     command = ("valgrind --quiet --tool=callgrind --compress-strings=no --separate-threads=yes --callgrind-out-file={0}/profile "
-               "{0}/moonraft").format(folder)
+               "--toggle-collect={1} --collect-atstart=yes {0}/moonraft").format(folder, SAMPLING)
     with Cluster(command, port, flags=FLAGS) as cluster:
         connection = cluster.connect()
         costs = {"put": count(cluster, connection, folder, "KV/Put", [put(key, VALUE) for key in keys(0)]),
