@@ -191,12 +191,14 @@ def test_the_preferred_member_takes_over(tmp_path):
 def test_a_member_gets_the_settings_with_a_snapshot(tmp_path):
     with Cluster(tmp_path, 3, ["--snapshot-count=10", "--snapshot-catchup-entries=1"]) as cluster:
         cluster.start()
-        leader, absent = cluster.wait_leader(), cluster.followers()[0]
+        leader, (absent, other) = cluster.wait_leader(), cluster.followers()
         absent.kill()
         apply(leader, "storage.quota = '64MiB'")
         client = leader.client
         for _ in range(300):
             client.put(b"k", bytes(10_000))
+        # A leader keeps the entries for a member that it has recently heard from, but a follower does not.
+        client.call("Maintenance.MoveLeader", targetID=other.id)
         absent.spawn()
         eventually(absent.status, 30)
         eventually(lambda: quota(absent) == 64 << 20 and "snapshot received" in absent.log_text())
