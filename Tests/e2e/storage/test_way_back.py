@@ -436,7 +436,15 @@ def test_a_switch_that_is_killed_as_etcd_opens_has_renewed_the_leases(pair):
 def test_a_switch_is_killed_at_any_moment(pair, seed):
     pair.cut_over()
     writers = Writers(pair.new.address)
-    link = pair.start("--cut-over").wait_for("caught up")
+    link, pause = pair.start("--cut-over"), writers.pause
+
+    def has_caught_up():
+        # A switch waits until etcd is close behind. On a busy machine that needs fewer writes, so each report of a lag slows them down.
+        output = link.path.read_text()
+        writers.pause = pause * (1 + output.count("\nrevision "))
+        return "caught up" in output
+
+    eventually(has_caught_up, 60)
     time.sleep(seed * 0.02)
     link.kill()
     with pair.new.client() as client:
