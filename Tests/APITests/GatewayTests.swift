@@ -89,8 +89,8 @@ import Testing
         }
     }
 
-    @Test func pagesOfAllOriginsMayAskUnlessSomeAreListed() throws {
-        for origins in [[], ["*", "https://a.example"]] as [Set<String>] {
+    @Test func anAsteriskLetsPagesOfAllOriginsAsk() throws {
+        for origins in [["*"], ["*", "https://a.example"]] as [Set<String>] {
             try withStillNode(options: { $0.http.origins = origins }) { still in
                 let response = try still.http("OPTIONS", "/v3/kv/put", ["Origin": "https://b.example"])
                 #expect(response.summary == "200 " && response.headers["access-control-allow-origin"] == "*")
@@ -118,10 +118,10 @@ import Testing
             ["Origin": "https://b.example"], ["Authorization": "Bearer t"],
             ["Origin": "https://localhost:2379", "Authorization": "Bearer t"],
         ]
-        #expect(try statuses(hasConsole: true, origins: [], [foreign] + harmless) == [403, 400, 400, 400])
-        #expect(try statuses(hasConsole: true, origins: ["*"], [foreign]) == [403])
+        #expect(try statuses(hasConsole: true, origins: ["*"], [foreign] + harmless) == [403, 400, 400, 400])
+        #expect(try statuses(hasConsole: true, origins: [], [foreign]) == [403])
         #expect(try statuses(hasConsole: true, origins: ["*", "https://b.example"], [foreign]) == [400])
-        #expect(try statuses(hasConsole: false, origins: [], [foreign]) == [400])
+        #expect(try statuses(hasConsole: false, origins: ["*"], [foreign]) == [400])
     }
 
     @Test func pagesOfOtherOriginsThanTheListedOnesAreRejected() throws {

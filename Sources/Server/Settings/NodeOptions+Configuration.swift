@@ -1,6 +1,7 @@
 // Converts the settings to the options of the node, the API and the RPC server. They are all in this file, so it is
 // easy to see that every setting is used.
 
+import FoundationEssentials
 import MoonraftAPIOptions
 import MoonraftBase
 import MoonraftCryptography
@@ -131,6 +132,8 @@ extension APIOptions {
         http.hasGateway = settings.clients.hasGateway
         http.origins = Set(settings.clients.origins)
         http.hosts = Set(settings.clients.hosts)
+        let names = settings.clients.advertise.map(\.host) + [ProcessInfo.processInfo.hostName]
+        http.ownHosts = Set(names.map { $0.lowercased() })
         leaderWait = TimeAmount(settings.raft.electionTimeout)
     }
 

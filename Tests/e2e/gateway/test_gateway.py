@@ -390,7 +390,41 @@ def test_calls_count_in_the_metrics(server, prefix):
 CORS = ("Access-Control-Allow-Origin", "Access-Control-Allow-Methods", "Access-Control-Allow-Headers")
 
 
-def test_any_page_may_ask_by_default(server):
+@moonraft
+def test_no_page_of_another_origin_gets_in_by_default(start, dial):
+    server = start()
+    call(server, "/v3/kv/put", {"key": "YQ==", "value": "YQ=="})
+    for origin in ("https://news.example", "http://localhost:1", "null"):
+        page = {"Origin": origin, "Content-Type": "text/plain"}
+        for path, method in (("/v3/kv/deleterange", "POST"), ("/v3beta/kv/range", "POST"), ("/metrics", "GET"), ("/plugins", "GET")):
+            status, _, headers = ask(server, path, '{"key":"YQ=="}' if method == "POST" else None, method, page)
+            assert status == 403 and headers[CORS[0]] is None, (origin, path)
+        assert ask(server, "/v3/kv/range", method="OPTIONS", headers=page)[2][CORS[0]] is None
+        with pytest.raises(websocket.WebSocketBadStatusException, match="403"):
+            dial("/v3/watch", server, origin=origin)
+    assert call(server, "/v3/kv/range", {"key": "YQ=="}, headers={"Origin": server.url})["count"] == "1"
+
+
+@moonraft
+def test_a_page_cannot_point_its_own_name_to_loopback(start):
+    server = start("--advertise-client-urls", "http://node.example:2379")
+
+    def statuses(host, scheme="http"):
+        return [ask(server, "/v3/kv/range", {"key": "YQ=="}, headers={"Host": host, "Origin": "%s://%s" % (scheme, host)})[0],
+                ask(server, "/metrics", method="GET", headers={"Host": host, "User-Agent": "Mozilla/5.0"})[0],
+                ask(server, "/plugins", method="GET", headers={"Host": host})[0]]
+    for host in ("news.example:2379", "localhost.news.example", "127.0.0.1.news.example:2379"):
+        assert statuses(host) == [421] * 3, host
+    for host in ("localhost:2379", "store.localhost", "127.0.0.1:80", "[::1]:2379", "NODE.example:2379"):
+        assert statuses(host) == [200] * 3, host
+    # Programs, and the console behind a proxy with TLS, may use any name.
+    assert statuses("proxy.example", "https")[0] == 200
+    assert ask(server, "/v3/kv/range", {"key": "YQ=="}, headers={"Host": "proxy.example"})[0] == 200
+    assert ask(server, "/metrics", method="GET", headers={"Host": "proxy.example", "User-Agent": "Prometheus/3.0"})[0] == 200
+
+
+def test_an_asterisk_lets_any_page_ask(start):
+    server = start("--cors", "*")
     for path, method in (("/v3/kv/range", "OPTIONS"), ("/v3/kv/range", "POST"), ("/health", "GET")):
         status, _, headers = ask(server, path, method=method, body='{"key":"YQ=="}' if method == "POST" else None)
         assert status == 200 and [headers[name] for name in CORS] == [

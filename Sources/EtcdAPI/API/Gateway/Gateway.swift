@@ -36,7 +36,7 @@ final class Gateway {
         }
         // Browsers send simple requests without a CORS preflight, and would hide only the response.
         guard path.context.options.http.mayCall(request) else {
-            return reject(RPCStatus(.permissionDenied, "moonraft: this origin is not in clients.cors"), responder)
+            return reject(RPCStatus(.permissionDenied, HTTPAccess.foreignOrigin), responder)
         }
         if let ownPages, !path.context.options.http.maySendAuthorization(request) {
             let message =

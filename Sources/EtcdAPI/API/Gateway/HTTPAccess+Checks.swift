@@ -3,6 +3,7 @@
 
 import MoonraftAPIOptions
 import MoonraftRPC
+import NIOCore
 
 extension HTTPAccess {
     private static let corsHeaders = [
@@ -10,8 +11,9 @@ extension HTTPAccess {
         ("Access-Control-Allow-Headers", "accept, content-type, authorization"),
     ]
     private static let openHeaders = corsHeaders + [("Access-Control-Allow-Origin", "*")]
+    static let foreignOrigin = "moonraft: this origin is not in clients.cors"
 
-    /// Whether the page that makes a request may use the gateway. Clients other than browsers send no origin.
+    /// Whether the page that makes a request may reach this member. Clients other than browsers send no origin.
     func mayCall(_ request: HTTPRequest) -> Bool {
         if allowsAllOrigins { return true }
         guard let origin = request.header("origin") else { return true }
@@ -37,12 +39,11 @@ extension HTTPAccess {
     ///
     /// - Returns: whether the request proceeds.
     func admit(_ request: HTTPRequest, to page: HTTPPage, _ responder: HTTPResponder) -> Bool {
-        if !request.isSecure, !allowsAllHosts, !hosts.contains(Self.hostName(request)) {
-            responder.respond(
-                421, headers: [("Content-Type", "text/plain; charset=utf-8"), ("X-Content-Type-Options", "nosniff")],
-                body: Array(Self.unknownHost(Self.hostName(request)).utf8))
-            return false
+        if !request.isSecure, !allowsHost(of: request, page) {
+            return Self.reject(421, Self.unknownHost(Self.hostName(request)), responder)
         }
+        // The gateway rejects in its own format.
+        if !page.isGateway, !mayCall(request) { return Self.reject(403, Self.foreignOrigin + "\n", responder) }
         if !page.allowsOtherOrigins { return true }
         if allowsAllOrigins {
             responder.commonHeaders = Self.openHeaders
@@ -53,6 +54,35 @@ extension HTTPAccess {
         guard request.method == "OPTIONS" else { return true }
         responder.respond(200)
         return false
+    }
+
+    private static func reject(_ status: Int, _ text: String, _ responder: HTTPResponder) -> Bool {
+        responder.respond(
+            status, headers: [("Content-Type", "text/plain; charset=utf-8"), ("X-Content-Type-Options", "nosniff")],
+            body: Array(text.utf8))
+        return false
+    }
+
+    /// The owner of a domain can point it to 127.0.0.1, so that a browser takes this member for the origin of the owner's page
+    /// (DNS rebinding). Only the header `Host` shows that.
+    private func allowsHost(of request: HTTPRequest, _ page: HTTPPage) -> Bool {
+        if !hosts.isEmpty { return allowsAllHosts || hosts.contains(Self.hostName(request)) }
+        guard !allowsAllOrigins, mayBeRebound(request, page), request.peer.isLocal else { return true }
+        let name = Self.hostName(request).lowercased()
+        return ownHosts.contains(name) || name == "localhost" || name.hasSuffix(".localhost")
+            || (try? SocketAddress(ipAddress: name, port: 0)) != nil
+    }
+
+    /// Programs and proxies may use any name. A browser sends `Origin` with every request to the gateway, but not with a GET.
+    private func mayBeRebound(_ request: HTTPRequest, _ page: HTTPPage) -> Bool {
+        // A page with https:// can reach this port only through a proxy that has a certificate for its name.
+        if let origin = request.header("origin") { return !origin.hasPrefix("https://") && !origins.contains(origin) }
+        switch page {
+        case .plugins: return true
+        case .health, .version, .metrics, .livez, .readyz:
+            return request.header("user-agent")?.hasPrefix("Mozilla/") == true
+        case .gateway, .pluginReload, .added, .v2, .unknown: return false
+        }
     }
 
     /// The `Host` header without its port.

@@ -60,6 +60,8 @@ enum HTTPPage: Equatable {
         }
     }
 
+    var isGateway: Bool { if case .gateway = self { true } else { false } }
+
     /// Whether cross-origin requests may be allowed. Pages of other sites must not manage this member.
     var allowsOtherOrigins: Bool {
         switch self {

@@ -67,16 +67,17 @@ package struct ClientsSection: SettingsSection {
         """
     ).withPaths { path, resolve in path.hasPrefix("unix:") ? path : resolve(path) }
     package let origins = Setting.strings(
-        "clients.cors", default: ["*"], flag: "cors",
+        "clients.cors", flag: "cors",
         """
-        Origins whose pages may use the JSON gateway, such as https://admin.example.org. An asterisk or an empty \
-        list allows all.
+        Other origins whose web pages may send requests, such as https://admin.example.org. An asterisk allows \
+        all, so every page that is open in a browser can then use the member.
         """)
     package let hosts = Setting.strings(
-        "clients.hosts", default: ["*"], flag: "host-whitelist",
+        "clients.hosts", flag: "host-whitelist",
         """
-        Host names that HTTP requests without TLS may use; others get status 421. This protects browsers on this \
-        machine against DNS rebinding. An asterisk or an empty list allows all.
+        Host names that HTTP requests without TLS may use; others get status 421. An asterisk allows all. If it is \
+        empty, programs may use any name, and browsers on this machine only an address, localhost, the name of \
+        the machine or an advertised name.
         """)
 }
 
