@@ -264,10 +264,7 @@ func withUsers(
     }
 
     @Test func aWatchEndsWhenItNeedsAUserOrItsUserGetsAnotherPassword() throws {
-        try withNode(options: {
-            $0.passwordCost = 4
-            $0.passwordChangeEndsWatches = true
-        }) { served in
+        try withNode(options: { $0.passwordCost = 4 }) { served in
             func ended(_ stream: BlockingStream) throws -> String {
                 let response: Etcdserverpb_WatchResponse = try stream.take()
                 #expect(response.canceled && !response.created && response.watchID == 4)

@@ -72,7 +72,7 @@ package struct APIOptions: Sendable {
     /// `auth.anonymous-status-and-keepalive`
     package var allowsAnonymousStatusAndKeepAlive = false
     /// `auth.password-change-ends-watches`
-    package var passwordChangeEndsWatches = false
+    package var passwordChangeEndsWatches = true
     /// Whether clients with TLS must present a certificate (`client-cert-auth`, `trusted-ca-file`).
     package var asksForClientCertificates = false
     /// Rules for requests over HTTP (`clients.json-gateway`, `clients.cors`, `clients.hosts`).

@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.timeout(120), pytest.mark.etcd_differs("a member may l
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory, binary):
-    with secured_cluster(tmp_path_factory.mktemp("cluster"), "--password-change-ends-watches") as made:
+    with secured_cluster(tmp_path_factory.mktemp("cluster")) as made:
         yield made
 
 

@@ -42,8 +42,8 @@ def test_one_setting_allows_status_and_renewals_and_nothing_else(secured):
             assert failure(call) == NO_USER
 
 
-def test_a_new_password_ends_sessions_but_no_watch(secured):
-    server, root = secured()
+def test_a_new_password_can_leave_watches_running(secured):
+    server, root = secured("--password-change-ends-watches=false")
     accounts.add_user(root, "ann", (READ, b"k"))
     with accounts.sign_in(server.address, "ann") as ann, ann.watch() as stream:
         stream.open(b"k")

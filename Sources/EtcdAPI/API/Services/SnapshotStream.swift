@@ -10,6 +10,7 @@
 import MoonraftBase
 import MoonraftRPC
 import MoonraftSnapshots
+import MoonraftStateMachine
 import NIOCore
 
 /// One Snapshot call. Confined to its loop.
@@ -20,6 +21,8 @@ final class SnapshotStream: CallHandler {
     private var format = BackendCopyFormat.etcd
     private var worker: SnapshotWorker?
     private var trail: AuditTrail?
+    /// Nil if authentication was off.
+    private var caller: Caller?
     /// Whether the worker waits for permission to send more chunks.
     private var isResponsePending = false
 
@@ -39,6 +42,7 @@ final class SnapshotStream: CallHandler {
         guard path.needsAdmission(.snapshot) else { return begin(call) }
         path.admit(call, .snapshot, message) { [self] request, rejection, _ in
             trail = request.trail
+            caller = request.caller
             if let rejection { reject(call, rejection) } else { begin(call) }
         }
     }
@@ -88,6 +92,8 @@ final class SnapshotStream: CallHandler {
         guard worker != nil else { return }
         switch output {
         case .chunks(let messages):
+            // A slow client can keep the stream open for long after its access has ended.
+            if let status = endedAccess { return reject(call, status) }
             for message in messages { call.send(message) }
             isResponsePending = true
             writable(call)
@@ -96,6 +102,12 @@ final class SnapshotStream: CallHandler {
             call.finish(status)
             completed(status)
         }
+    }
+
+    private var endedAccess: RPCStatus? {
+        guard let caller, path.access.isAuthEnabled else { return nil }
+        guard let user = path.access.user(caller) else { return .invalidToken }
+        return user.rejection(.snapshot, UnsafeRawBufferPointer(start: nil, count: 0))
     }
 
     func writable(_ call: ServerCall) {

@@ -50,10 +50,11 @@ package struct AuthSection: SettingsSection {
         """
     ).belonging(to: .cluster, .restart)
     package let passwordChangeEndsWatches = Setting.boolean(
-        "auth.password-change-ends-watches", flag: "password-change-ends-watches",
+        "auth.password-change-ends-watches", default: APIOptions().passwordChangeEndsWatches,
+        flag: "password-change-ends-watches",
         """
-        Ends the running watches of a user whose password changes. Some clients do not log in again then. Watches \
-        always end when their user is deleted or loses the permission.
+        Ends the running watches of a user whose password changes. With false, as in etcd, whoever knew the old \
+        password keeps getting changes. Watches always end when their user is deleted or loses the permission.
         """
     ).belonging(to: .cluster, .restart)
 }
