@@ -69,9 +69,8 @@ import Testing
             "warned",
             [
                 // Without an https:// URL the files of TLS are not used.
-                "auto-tls", "auto-tls=true", "cert-file=/a.crt", "client-cert-auth", "client-crl-file=/a",
-                "key-file=/a.key", "peer-auto-tls", "peer-cert-allowed-cn=a", "peer-cert-file=/a.crt",
-                "peer-client-cert-auth=true", "trusted-ca-file=/ca.crt",
+                "auto-tls", "auto-tls=true", "cert-file=/a.crt", "key-file=/a.key", "peer-auto-tls",
+                "peer-cert-file=/a.crt", "peer-trusted-ca-file=/ca.crt",
                 "debug", "enable-log-rotation", "enable-v2",
                 "enable-v2=true", "experimental-enable-v2v3=/v2", "experimental-memory-mlock=true",
                 "feature-gates=SomethingNew=true", "log-package-levels=etcdserver=DEBUG",
@@ -81,6 +80,9 @@ import Testing
         (
             "refused",
             [
+                // Without an https:// URL these would keep nobody out.
+                "client-cert-auth", "client-crl-file=/a", "peer-cert-allowed-cn=a", "peer-client-cert-auth=true",
+                "trusted-ca-file=/ca.crt",
                 "discovery=https://discovery.example.org/1",
                 "discovery-token=1", "enable-v2=maybe",
                 "feature-gates=InitialCorruptCheck",
@@ -277,7 +279,7 @@ import Testing
         #expect(problem("a: 1\n") == "e.yml:1:1: unknown key \"a\" has no effect")
         #expect(problem("name: x\nmax-txn-ops: many").hasPrefix("e.yml:2:1: max-txn-ops: expected an integer"))
         #expect(problem("client-transport-security:\n  auto-tls: x").hasPrefix("e.yml:2:3: auto-tls: expected true or"))
-        #expect(problem("peer-transport-security:\n  what: a") == "e.yml:2:3: unknown key \"peer-what\" has no effect")
+        #expect(problem("socket-options:\n  what: a") == "e.yml:2:3: unknown key \"socket-what\" has no effect")
         for text in ["name", "- a"] { #expect(problem(text).hasPrefix("e.yml:1:1: expected keys with values")) }
         #expect(problem("name: x\n  more: y").hasPrefix("e.yml:2:7: invalid YAML: mapping values are not allowed"))
         #expect(problem("name: x\ndata-dir: *a") == "e.yml:2:11: invalid YAML: found undefined alias")

@@ -80,8 +80,6 @@ import Testing
         #expect(
             try load(nil, Self.files).warnings
                 == ["http://localhost:2379 is without TLS: certificates and --client-cert-auth are ignored"])
-        let useless = try load(nil, Self.secure + Self.files + ["--client-crl-file=/r"]).warnings
-        #expect(useless.count == 1 && useless[0].contains("set --trusted-ca-file"))
     }
 
     @Test func unixSocketsServeClients() throws {

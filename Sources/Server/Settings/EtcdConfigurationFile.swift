@@ -12,6 +12,8 @@ enum EtcdConfigurationFile {
         /// The items of a list are joined by commas, as in flags.
         let text: String
         let location: TOMLLocation
+        /// Whether the key is in a section about TLS.
+        var isAboutSecurity = false
     }
 
     private static let sections: [String: String] = [
@@ -26,8 +28,11 @@ enum EtcdConfigurationFile {
                 entries.append(try entry(name(pair), pair.value, at: pair.location, table))
                 continue
             }
+            let isAboutSecurity = name(pair).hasSuffix("-security")
             for pair in try pairs(of: pair.value) {
-                entries.append(try entry(flag(name(pair), prefix: prefix), pair.value, at: pair.location, table))
+                var entry = try Self.entry(flag(name(pair), prefix: prefix), pair.value, at: pair.location, table)
+                entry.isAboutSecurity = isAboutSecurity
+                entries.append(entry)
             }
         }
         return entries

@@ -85,7 +85,7 @@ package struct LoadedConfiguration: Sendable {
         var environment = environment
         if let name = flags.etcdFile ?? Self.nonempty(environment[Self.etcdFileVariable]) {
             try apply(EtcdConfigurationFile.parse(text: try readFile(name), file: name, table: table))
-            leaveOutWhatEtcdIgnores(&flags, &environment)
+            try leaveOutWhatEtcdIgnores(&flags, &environment)
         }
         try apply(environment, flags: flags)
         for occurrence in flags.occurrences {
@@ -149,6 +149,7 @@ package struct LoadedConfiguration: Sendable {
     // MARK: - etcd's configuration file
 
     private static let etcdFileVariable = "ETCD_CONFIG_FILE"
+    private static let protectsNothing = "it would protect nothing, so correct it or leave it out"
 
     private mutating func apply(_ entries: [EtcdConfigurationFile.Entry]) throws(ConfigurationError) {
         for entry in entries {
@@ -164,6 +165,10 @@ package struct LoadedConfiguration: Sendable {
             } else if EtcdFlags.isKnown(entry.flag) {
                 remark(try EtcdFlags.remarks(on: entry.flag, entry.text, givenAs: "\(entry.location): \(entry.flag)"))
             } else if !entry.text.isEmpty {
+                if entry.isAboutSecurity || Restrictions.isMeant(byKey: entry.flag, table) {
+                    throw ConfigurationError(
+                        location: entry.location, message: "unknown key \"\(entry.flag)\": \(Self.protectsNothing)")
+                }
                 warnings.append("\(entry.location): unknown key \"\(entry.flag)\" has no effect")
             }
         }
@@ -173,7 +178,21 @@ package struct LoadedConfiguration: Sendable {
     /// apply.
     private mutating func leaveOutWhatEtcdIgnores(
         _ flags: inout CommandLineFlags, _ environment: inout [String: String]
-    ) {
+    ) throws(ConfigurationError) {
+        for setting in Restrictions.keys.compactMap({ table.byKey[$0] }) {
+            var given = flags.occurrences.filter { $0.setting.key == setting.key && !$0.overridesEtcdFile }
+                .map { (name: $0.spelling, value: $0.value) }
+            for name in setting.environmentNames where name.hasPrefix("ETCD_") {
+                guard let text = Self.nonempty(environment[name]), let value = try? setting.value(text: text) else {
+                    continue
+                }
+                given.append((name, value))
+            }
+            let harmless = [setting.defaultValue, setting.read(configuration)]
+            guard let lost = given.first(where: { !harmless.contains($0.value) }) else { continue }
+            throw ConfigurationError(
+                message: "\(lost.name): would be ignored, since etcd's configuration file is given; set it there")
+        }
         var ignored = flags.removeEtcdFlags()
         let variables = environment.keys.filter { $0.hasPrefix("ETCD_") }.sorted()
         for name in variables where environment.removeValue(forKey: name)?.isEmpty == false {
@@ -360,6 +379,8 @@ package struct LoadedConfiguration: Sendable {
         for (name, text) in unknownVariables.sorted(by: { $0.key < $1.key }) {
             if let flag = EtcdFlags.flag(ofVariable: name) {
                 remark(try EtcdFlags.remarks(on: flag, text, givenAs: name))
+            } else if Restrictions.isMeant(byVariable: name, table) {
+                throw ConfigurationError(message: "unrecognized environment variable \(name): \(Self.protectsNothing)")
             } else {
                 warnings.append("unrecognized environment variable \(name)")
             }

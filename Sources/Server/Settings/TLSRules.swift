@@ -28,6 +28,8 @@ private struct TLSRules {
         try checkFiles("client-tls", configuration.clientTLS, clients.listeners)
         try checkMetrics()
         try checkFiles("peer-tls", configuration.peerTLS, configuration.peers.listen)
+        try checkRestrictions("client-tls", configuration.clientTLS, clients.listeners + configuration.metrics.listen)
+        try checkRestrictions("peer-tls", configuration.peerTLS, configuration.peers.listen)
         for (key, urls) in [
             ("peers.listen", configuration.peers.listen), ("peers.advertise", configuration.peers.advertise),
         ] {
@@ -81,15 +83,26 @@ private struct TLSRules {
                 \(section == "peer-tls" ? "peer" : "client") url \(secure) with HTTPS scheme
                 """)
         }
-        if !files.asksForCertificates,
-            !(files.revocations.isEmpty && files.allowedHosts.isEmpty && files.allowedNames.isEmpty)
-        {
-            warnings.append(
-                """
-                nobody is asked for a certificate, so revocations and allowed names have no effect: set \
-                \(flag(section, "trusted-ca-file"))
-                """)
+    }
+
+    /// Rejects a restriction that would keep nobody out.
+    private func checkRestrictions(
+        _ section: String, _ files: SectionValues<TLSFilesSection>, _ urls: [EndpointURL]
+    ) throws(ConfigurationError) {
+        let restrictions = [
+            ("client-cert-auth", files.requiresClientCertificate), ("allowed-names", !files.allowedNames.isEmpty),
+            ("allowed-hostnames", !files.allowedHosts.isEmpty), ("crl-file", !files.revocations.isEmpty),
+            // A member that listens without TLS needs the authorities to connect to members that have it.
+            ("trusted-ca-file", section == "client-tls" && !files.authorities.isEmpty),
+        ]
+        guard let (name, _) = restrictions.first(where: { $0.1 }) else { return }
+        let key = "\(section).\(name)"
+        guard urls.contains(where: \.isSecure) else {
+            let listen = section == "peer-tls" ? flag("peers", "listen") : flag("clients", "listen")
+            throw loaded.failure(key, "keeps nobody out without TLS: use https:// in \(listen), or leave it out")
         }
+        guard files.authorities.isEmpty else { return }
+        throw loaded.failure(key, "needs \(flag(section, "trusted-ca-file")), the authorities whose certificates count")
     }
 
     private func checkPair(

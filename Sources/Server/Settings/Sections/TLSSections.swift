@@ -21,7 +21,7 @@ package struct TLSFilesSection: SettingsSection {
             "client-tls.cert-file", flag: "cert-file",
             """
             Certificate that clients see, in PEM, with its intermediates after it. All files of this section are read again \
-            when they change; connections that follow use them.
+            when they change.
             """),
         key: Setting.string(
             "client-tls.key-file", flag: "key-file",
@@ -38,7 +38,7 @@ package struct TLSFilesSection: SettingsSection {
             "client-tls.trusted-ca-file", flag: "trusted-ca-file",
             """
             Certificates of the authorities that sign the clients' certificates, in PEM. As in etcd, clients then need one \
-            even without client-cert-auth. Empty with client-cert-auth means the authorities of the system.
+            even without client-cert-auth.
             """),
         revocations: Setting.string(
             "client-tls.crl-file", flag: "client-crl-file",
@@ -51,7 +51,7 @@ package struct TLSFilesSection: SettingsSection {
             Host names or addresses. A client's certificate must be valid for one of them. Empty allows all.
             """),
         allowedNames: Setting.strings(
-            "client-tls.allowed-names",
+            "client-tls.allowed-names", flag: "client-cert-allowed-cn",
             """
             Common names. A client's certificate must have one of them. Empty allows all. Not together with \
             allowed-hostnames.
