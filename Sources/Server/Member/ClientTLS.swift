@@ -64,6 +64,7 @@ package final class ClientTLS: Sendable {
         let base = TLSTransport(.server, on: threads) { credentials.newest() }
         return { [self] _, client in
             var transport = base
+            transport.sessions = credentials.sessions
             transport.rejected = { rejection in
                 client.refused(ConnectionRefusal(rejection.reason), rejection.description)
             }

@@ -60,6 +60,7 @@ package final class PeerTLS: Sendable {
         let credentials = side == .accepting ? server : client
         guard let credentials, let threads else { throw NoCertificates() }
         var transport = TLSTransport(side == .accepting ? .server : .client, on: threads) { credentials.newest() }
+        transport.sessions = credentials.sessions
         if case .dialling(let host) = side { transport.host = host }
         transport.rejected = { rejection in
             channel.pipeline.fireUserInboundEventTriggered(Self.explained(rejection))

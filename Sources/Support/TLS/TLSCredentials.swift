@@ -5,6 +5,7 @@ import MoonraftThreads
 package final class TLSCredentials: Sendable {
     private let files: FollowedFiles<TLSMaterial, TLSFiles.Problem>
     private let first: TLSMaterial
+    package let sessions: TrustedSessions
 
     /// - Parameters:
     ///   - options: everything but the contents of the files.
@@ -13,8 +14,14 @@ package final class TLSCredentials: Sendable {
         _ options: TLSContext.Options, files: TLSFiles,
         replaced: @escaping @Sendable ([TLSCertificateInfo]) -> Void = { _ in }
     ) throws(TLSFiles.Problem) {
-        self.files = files.follow(options) { replaced($0.certificates) }
+        let sessions = TrustedSessions()
+        self.sessions = sessions
+        self.files = files.follow(options) { material in
+            sessions.use(material)
+            replaced(material.certificates)
+        }
         first = try self.files.newest()
+        sessions.use(first)
     }
 
     /// The newest files that can be used. It may read them, so event loops must not call this.

@@ -92,6 +92,7 @@ package final class TLSHandler: ChannelDuplexHandler {
     private func end() {
         // Freeing a session takes as long as several requests.
         if case .open(let session) = phase { _ = transport.threads?.run { withExtendedLifetime(session) {} } }
+        if isOpen { transport.sessions?.remove(ObjectIdentifier(self)) }
         isAbandoned.store(true)
         phase = .closed
         plain = ByteBuffer()
@@ -189,6 +190,8 @@ package final class TLSHandler: ChannelDuplexHandler {
         case .done(let peer, var rest):
             guard let session = step.session else { return }
             phase = .open(session)
+            followTrust(context)
+            guard isOpen else { return }
             transport.opened?(peer)
             flush(context: context)
             rest.writeBuffer(&held)
@@ -202,6 +205,24 @@ package final class TLSHandler: ChannelDuplexHandler {
             readIsPending = false
             read(context: context)
         }
+    }
+
+    private func followTrust(_ context: ChannelHandlerContext) {
+        guard let sessions = transport.sessions else { return }
+        let eventLoop = context.eventLoop
+        let bound = NIOLoopBound((self, context), eventLoop: eventLoop)
+        let review = TrustedSessions.Review { trust in
+            eventLoop.execute {
+                let (handler, context) = bound.value
+                handler.verifyPeer(by: trust, context)
+            }
+        }
+        if let newest = sessions.add(ObjectIdentifier(self), review) { verifyPeer(by: newest, context) }
+    }
+
+    private func verifyPeer(by trust: TLSContext, _ context: ChannelHandlerContext) {
+        guard case .open(let session) = phase, !session.isTrusted(by: trust) else { return }
+        reject(context, TLSRejection(.certificate, session.failure))
     }
 
     private func reject(_ context: ChannelHandlerContext, _ rejection: TLSRejection) {

@@ -109,6 +109,13 @@ final class TLSSession: @unchecked Sendable {
     var failure: String { String(cString: ctls_session_failure(handle)) }
     var rejectedCertificate: Bool { ctls_session_rejected_certificate(handle) != 0 }
 
+    /// Whether the peer also passes the checks of a newer context. If not, ``failure`` says why.
+    func isTrusted(by context: TLSContext) -> Bool {
+        owner.assertCurrent()
+        defer { owner.release() }
+        return ctls_session_is_trusted(handle, context.handle) != 0
+    }
+
     var peer: TLSPeer {
         TLSPeer(
             commonName: ctls_peer_name(handle).exactText, protocolName: ctls_protocol(handle).exactText,

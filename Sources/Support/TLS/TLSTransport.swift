@@ -12,6 +12,8 @@ package struct TLSTransport: Sendable {
     /// Further checks of the peer's verified certificate. Runs on a handshake thread, where it may wait for DNS.
     /// Returns the reason to reject the certificate.
     package var check: (@Sendable (borrowing TLSPeerCertificate) -> String?)?
+    /// If it is set, an open connection ends when its peer's certificate is revoked or no longer trusted.
+    package var sessions: TrustedSessions?
     /// Called on the event loop when the handshake is complete, before the protocol gets its first bytes.
     package var opened: (@Sendable (TLSPeer) -> Void)?
     /// Called on the event loop when TLS ends the connection. The peer may already have disconnected.

@@ -1,5 +1,6 @@
 // Checks of the peer's certificate, besides those of OpenSSL: revocation, allowed names and hosts.
 
+#include <openssl/err.h>
 #include <openssl/x509v3.h>
 #include <string.h>
 #include <strings.h>
@@ -100,6 +101,23 @@ int ctls_verify_chain(X509_STORE_CTX *store, void *argument) {
         return 0;
     }
     return 1;
+}
+
+int ctls_session_is_trusted(ctls_session *session, ctls_context *context) {
+    if (session->context == context || !context->verifies) return 1;
+    X509_STORE_CTX *store = X509_STORE_CTX_new();
+    int is_trusted = store
+                     && X509_STORE_CTX_init(
+                         store, SSL_CTX_get_cert_store(context->ssl), SSL_get0_peer_certificate(session->ssl),
+                         SSL_get_peer_cert_chain(session->ssl))
+                     && X509_STORE_CTX_set_default(store, context->is_server ? "ssl_client" : "ssl_server")
+                     && X509_STORE_CTX_set_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx(), session->ssl)
+                     && ctls_verify_chain(store, context);
+    if (!is_trusted && !session->failure[0])
+        snprintf(session->failure, sizeof session->failure, "the certificate is no longer trusted");
+    X509_STORE_CTX_free(store);
+    ERR_clear_error();
+    return is_trusted;
 }
 
 // ---- names in the peer's certificate ----

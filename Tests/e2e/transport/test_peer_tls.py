@@ -44,7 +44,7 @@ class Member(Server):
         if not self.has_certificates:
             return []
         return ["--peer-cert-file", str(self.certificate), "--peer-key-file", str(self.key),
-                "--peer-trusted-ca-file", self.authority.path("ca.crt"), "--peer-client-cert-auth"]
+                "--peer-trusted-ca-file", self.authority.path("ca.crt")] + ["--peer-client-cert-auth"] * self.is_secure
 
     def id(self):
         return self.status().header.member_id
@@ -255,6 +255,19 @@ def test_a_member_with_a_wrong_certificate_stays_out(secure, authority, tmp_path
     assert eventually(lambda: all(member.is_in_touch() for member in secure), 20)
     with three.client() as client:
         assert client.get(b"k").value == b"v"
+
+
+@pytest.mark.moonraft
+def test_a_running_member_is_cut_off_when_its_certificate_is_revoked(secure, authority):
+    one, two, three = secure
+    three.show(identity(authority, "m3"))
+    three.terminate()
+    three.start()
+    eventually(lambda: all(member.is_in_touch() for member in secure), 20)
+    authority.revoke("m3")
+    eventually(lambda: one.is_in_touch(1) and two.is_in_touch(1) and three.is_in_touch(0), 20)
+    three.show(identity(authority, "m3"))
+    eventually(lambda: all(member.is_in_touch() for member in secure), 20)
 
 
 def test_a_client_certificate_may_have_only_a_name_of_its_address(tmp_path, authority, binary):

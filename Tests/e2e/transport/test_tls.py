@@ -181,6 +181,29 @@ def test_a_ticket_ends_with_the_files_under_which_it_was_given(start, authority,
     assert not resume(server, session, leaver, "-sess_in")
 
 
+@moonraft
+@pytest.mark.parametrize("change", ["revocation", "authority"])
+def test_an_open_connection_ends_with_the_trust_in_its_certificate(start, authority, tmp_path, change):
+    other = Authority(tmp_path / "other", "another authority")
+    trusted, own = tmp_path / "trusted.crt", Path(authority.path("ca.crt")).read_text()
+    trusted.write_text(own + Path(other.path("ca.crt")).read_text())
+    leaver = other.issue("leaver")
+    server = start("--client-cert-auth", "--trusted-ca-file", str(trusted), "--client-crl-file", other.revocations(),
+                   identity=alice(authority))
+    with server.client() as stayer, server.client(leaver) as client, stayer.watch() as kept, client.watch() as lost:
+        kept.open(b"k")
+        lost.open(b"k")
+        if change == "revocation":
+            other.revoke("leaver")
+        else:
+            trusted.write_text(own)
+        assert lost.ended(15)[0] == "UNAVAILABLE"
+        with pytest.raises(grpc.RpcError):
+            client.get(b"k", timeout=5)
+        stayer.put(b"k", b"after")
+        assert kept.events(1)[0].kv.value == b"after"
+
+
 # -- Files
 
 

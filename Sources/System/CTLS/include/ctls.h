@@ -125,6 +125,8 @@ void ctls_clear_output(ctls_session *_Nonnull session);
 const char *_Nonnull ctls_session_failure(const ctls_session *_Nonnull session);
 // Whether the peer failed this side's checks of its certificate.
 int ctls_session_rejected_certificate(const ctls_session *_Nonnull session);
+// Whether the peer of an open session also passes the checks of a newer context. If not, the session's failure says why.
+int ctls_session_is_trusted(ctls_session *_Nonnull session, ctls_context *_Nonnull context);
 // The last common name of the peer's verified certificate, in UTF-8. `start` is null if there is none.
 struct ctls_bytes ctls_peer_name(ctls_session *_Nonnull session);
 struct ctls_bytes ctls_protocol(const ctls_session *_Nonnull session);
