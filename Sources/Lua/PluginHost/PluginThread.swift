@@ -440,7 +440,7 @@ package final class PluginThread: Sendable {
         let stuck = statistics.feeds.first { $0.isCritical && $0.problem != nil }
         problem.withLock { problem in
             problem =
-                sick.map { "plugin \($0.id): \($0.text)" }
+                sick.map { "plugin \($0.id) is not healthy; see the log" }
                 ?? stuck.map { "plugin \($0.id): its change feed is stuck: \($0.problem ?? "")" }
         }
     }

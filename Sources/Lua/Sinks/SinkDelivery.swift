@@ -19,6 +19,8 @@ package final class SinkDelivery: Sendable {
         package var isFull = false
         /// Why delivery is failing.
         package var problem: String?
+        /// The problem in the receiver's words. They may quote stored data, so they are only for administrators.
+        package var explanation: String?
 
         package var waiting: UInt64 { accepted > settled ? accepted - settled : 0 }
         /// A dead letter is counted before it is settled.
@@ -80,7 +82,7 @@ package final class SinkDelivery: Sendable {
             if new.accepted > old.accepted { values.age.noteArrival(ofLine: old.accepted, at: time) }
             values.age.noteSettled(new.settled, of: new.accepted)
             if let reason = new.problem, reason != old.problem || new.failures > old.failures {
-                values.lastFailure = Failure(reason: reason, time: time)
+                values.lastFailure = Failure(reason: new.explanation ?? reason, time: time)
             }
             return old.isFull && !new.isFull
         }

@@ -309,7 +309,8 @@ def test_critical_health_fails_readiness(server, client):
     assert ready() == 200
     client.put(b"/sick", b"")
     code, body = eventually(lambda: isinstance(ready(), tuple) and ready())
-    assert code == 503 and "counter" in body and "the key /sick is there" in body
+    assert code == 503 and "plugin counter is not healthy" in body and "/sick" not in body
+    eventually(lambda: "the key /sick is there" in server.log_text())
     client.delete(b"/sick")
     eventually(lambda: ready() == 200)
 

@@ -111,7 +111,9 @@ def test_a_rejection_delays_and_loses_nothing(feed):
         client.put(b"/closed", b"")
         keys = [b"/shop/%04d" % number for number in range(5_000)]
         client.put_all((key, b"x" * 5_000) for key in keys)
-        text = eventually(lambda: "behind: the sink is closed" in verbose(feed) and verbose(feed))
+        text = eventually(lambda: "behind: the plugin does not take the events" in verbose(feed) and verbose(feed))
+        assert "the sink is closed" not in text
+        eventually(lambda: "the sink is closed" in feed.log_text())
         assert re.search(r"feed feed: \d+ revisions and \d+ s behind", text)
         # The feed hears of a write after its client.
         eventually(lambda: metric(feed, "moonraft_plugin_event_lag_revisions") >= 5_000)

@@ -358,7 +358,7 @@ def test_a_webhook_that_opens_late_after_a_failed_reload_loses_nothing(tmp_path,
         trusted.write_text("")
         assert "the old set stays" in reload(member)
         put(member, ["/config/a"])
-        eventually(lambda: "cannot open the sink" in verbose(member))
+        eventually(lambda: "cannot open the sink" in member.log_text())
         trusted.write_text(certificate)
         eventually(lambda: hook.keys() == ["/config/a"], 20)
 

@@ -13,7 +13,7 @@ package struct FeedStatistics: Sendable {
     var skipped: UInt64 = 0
     var gaps: UInt64 = 0
     var retries: UInt64 = 0
-    /// Why the feed is stuck; nil if it is not.
+    /// Why the feed is stuck; nil if it is not. Anybody can read it, so it has no text of a plugin or a receiver.
     package var problem: String?
 
     /// The feed's line in `/readyz?verbose`.
@@ -45,6 +45,7 @@ struct ChangeFeed {
     var pace = FeedPacer()
     var behindSince: Instant?
     var isStopLogged = false
+    var isWaitLogged = false
 
     /// The first revision that a restart must deliver again.
     var unfinished: Int64 { record.map { min($0.revision, position.revision) } ?? position.revision }

@@ -347,7 +347,14 @@ final class EventDeliveries {
             feed.behindSince = nil
         }
         feed.statistics.secondsBehind = feed.behindSince.map { (now - $0).inSeconds } ?? 0
-        feed.statistics.problem = feed.pace.problem ?? problem
+        feed.statistics.problem =
+            feed.pace.problem == nil ? problem : "the plugin does not take the events; see the log"
+        if let reason = feed.pace.problem, !feed.isWaitLogged {
+            // Meaning: The plugin does not take its events, and gets them again. See the [runbook](runbook.md#a-change-feed-is-behind).
+            logger.warning("change feed waits", metadata: ["plugin": "\(feed.statistics.id)", "reason": "\(reason)"])
+        }
+        // It is logged again only after the feed has caught up.
+        feed.isWaitLogged = feed.pace.problem != nil || (feed.isWaitLogged && feed.behindSince != nil)
         if feed.pace.isStopped != feed.isStopLogged {
             feed.isStopLogged = feed.pace.isStopped
             let state =

@@ -123,7 +123,7 @@ package final class EventHooks {
             let verdict = try vm.call(.onEvent, data: LuaEncoder.encode(.array(wanted.map(shown))))
             if let problem = flush(vm) { return .rejected(problem) }
             if case .rejected = verdict {
-                return .rejected(vm.rejectionMessage.isEmpty ? "refused" : scope.withoutValues(vm.rejectionMessage))
+                return .rejected(vm.rejectionMessage.isEmpty ? "refused" : scope.logged(vm.rejectionMessage))
             }
             return .taken(
                 load: max(
@@ -131,7 +131,7 @@ package final class EventHooks {
                     Double(vm.lastNanoseconds) / Double(plugin.nanoseconds)))
         } catch {
             if let problem = flush(vm) { return .rejected(problem) }
-            return error.isBuild ? .rejected(error.message) : .failed(scope.withoutValues(error.message))
+            return error.isBuild ? .rejected(error.message) : .failed(scope.logged(error.message))
         }
     }
 
@@ -193,7 +193,8 @@ package final class EventHooks {
             do throws(PluginVM.Failure) {
                 if case .rejected = try hook == .metricsCollect ? collect(vm, data) : vm.call(hook, data: data) {
                     vm.counters.denied(hook)
-                    vm.plugin.logBounded(.error, hook.definition.rejectionLogLine, [("error", vm.rejectionMessage)])
+                    let reason = scope.logged(vm.rejectionMessage)
+                    vm.plugin.logBounded(.error, hook.definition.rejectionLogLine, [("error", reason)])
                     problems.append(vm.rejectionMessage)
                 }
             } catch {
@@ -234,7 +235,7 @@ package final class EventHooks {
             if plugin.shared.note(isHealthy: healthy) {
                 plugin.log(
                     healthy ? .info : .warning, healthy ? "plugin is healthy again" : "plugin is not healthy",
-                    healthy ? [] : [("reason", text)])
+                    healthy ? [] : [("reason", scope.logged(text))])
             }
             return PluginHealth(id: plugin.id, isHealthy: healthy, isCritical: plugin.manifest.isCritical, text: text)
         }

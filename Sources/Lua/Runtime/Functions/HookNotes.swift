@@ -21,6 +21,8 @@ package struct HookNotes {
     var hasRead = false
     /// Whether it has read metadata of the call. Its result is then valid only for this call.
     var hasReadMetadata = false
+    /// The values that it has read last, which the log must not show.
+    var valuesRead: [[UInt8]] = []
     /// Secret values that it has read from the store.
     var secretsRead = SecretsRead()
     /// Whether it has got a secret value, from the store or from the request. What it writes then counts as secret.
@@ -57,6 +59,7 @@ package struct HookNotes {
         responsesExpire = nil
         waitsForProvider = false
         hasProviderFailed = false
+        if !valuesRead.isEmpty { valuesRead.removeAll(keepingCapacity: true) }
         if secretsRead.bytes > 0 { secretsRead = SecretsRead() }
         if !warnings.isEmpty { warnings.removeAll() }
         if !annotations.isEmpty { annotations.removeAll() }

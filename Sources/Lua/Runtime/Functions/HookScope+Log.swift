@@ -6,7 +6,7 @@ import MoonraftKVCodec
 extension HookScope {
     /// The request and its caller, for a log line. It contains keys, but never values.
     package func described(_ hook: PluginHook, _ reason: String) -> [(name: String, value: String)] {
-        Self.described(request, identity, hook, reason)
+        Self.described(request, identity, hook, logged(reason))
     }
 
     package static func described(
@@ -45,6 +45,25 @@ extension HookScope {
             found.find(op.value)
         }
         for i in eventValues.indices where eventValues[i].count >= Self.shortestValue { found.find(eventValues[i]) }
+        return found.replaced ?? text
+    }
+
+    /// Beyond this many, the older half of the values that a hook has read is forgotten.
+    private static let maxValuesRead = 256
+
+    func noteRead(_ value: [UInt8]) {
+        guard value.count >= Self.shortestValue else { return }
+        if notes.valuesRead.count == Self.maxValuesRead { notes.valuesRead.removeFirst(Self.maxValuesRead / 2) }
+        notes.valuesRead.append(value)
+    }
+
+    /// A plugin's message for the log: also without the values that it has read. A client may get those.
+    func logged(_ text: String) -> String { String(decoding: logged(Array(text.utf8)), as: UTF8.self) }
+
+    func logged(_ text: [UInt8]) -> [UInt8] {
+        let text = withoutValues(text)
+        var found = SecretText(text)
+        for value in notes.valuesRead { found.find(value) }
         return found.replaced ?? text
     }
 

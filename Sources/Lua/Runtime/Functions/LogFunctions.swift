@@ -12,7 +12,7 @@ package enum LogFunctions {
         let limits = plugin.environment.limits
         guard plugin.shared.mayLog(now: context.clock.monotonic(), perSecond: limits.logLinesPerSecond) else { return }
         func shown(_ text: [UInt8]) -> String {
-            printable(context.scope.withoutValues(text).prefix(limits.logTextBytes)).cut(to: limits.logTextBytes)
+            printable(context.scope.logged(text).prefix(limits.logTextBytes)).cut(to: limits.logTextBytes)
         }
         plugin.log(level, shown(message), try fields(of: call).map { (shown(Array($0.name.utf8)), shown($0.value)) })
     }

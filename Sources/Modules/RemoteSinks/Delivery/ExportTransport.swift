@@ -44,9 +44,13 @@ protocol ExportTransport: AnyObject {
     func limitTimeout(to limit: TimeAmount)
     /// What the receiver has said to the last batch that it took, without the secrets of the sink.
     var receipt: String { get }
+    /// What went wrong with the last batch, for the log and for pages without a login. A receiver may quote the batch, so this
+    /// has none of its words.
+    func summary(of outcome: ExportOutcome) -> String?
 }
 
 extension ExportTransport {
     func limitTimeout(to limit: TimeAmount) {}
     var receipt: String { "sent" }
+    func summary(of outcome: ExportOutcome) -> String? { outcome.problem }
 }

@@ -33,6 +33,8 @@ final class Exporter: @unchecked Sendable {
     /// makes their feed repeat them.
     private var unannounced = 0
     private var lines = LogRateLimit()
+    /// The last trouble without the receiver's words, which only administrators may read.
+    private var summary = ""
     private var loggedOutage: (reason: String, time: Double, isOver: Bool)?
 
     /// A receiver that limits requests fails and recovers all the time. The same reason is logged once in so many seconds.
@@ -147,7 +149,10 @@ final class Exporter: @unchecked Sendable {
         var readFailure: SinkError?
         do throws(SinkError) { try fillWindow() } catch { readFailure = error }
         guard let attempt = window.nextAttempt(lines: pace.lines, bytes: Self.batchBytes) else {
-            if let readFailure { return settle(ExportWindow.Attempt(), .failed(readFailure.message, after: nil)) }
+            if let readFailure {
+                summary = readFailure.message
+                return settle(ExportWindow.Attempt(), .failed(readFailure.message, after: nil))
+            }
             pace.forgetFailures()
             phase = .idle
             return
@@ -157,7 +162,11 @@ final class Exporter: @unchecked Sendable {
         let shift = shift
         transport.send(attempt.batch) { [self] outcome in
             // The transport may complete before `send` returns.
-            loop.execute { [self] in if shift == self.shift { settle(attempt, outcome) } }
+            loop.execute { [self] in
+                guard shift == self.shift else { return }
+                summary = self.transport?.summary(of: outcome) ?? summary
+                settle(attempt, outcome)
+            }
         }
     }
 
@@ -175,7 +184,7 @@ final class Exporter: @unchecked Sendable {
         let step = pace.next(
             after: outcome, of: attempt.batch.count, rejectsAll: rejectsAll, now: now, jitter: .random(in: 0...1))
         delivery.update {
-            $0.problem = pace.problem
+            noteProblem(in: &$0)
             if step != .proceed, outcome.problem != nil { $0.failures += 1 }
         }
         logOutage()
@@ -185,8 +194,15 @@ final class Exporter: @unchecked Sendable {
         if case .wait(let seconds) = step { rest(seconds) } else { work() }
     }
 
+    private var problem: String? { pace.problem == nil ? nil : summary }
+
+    private func noteProblem(in state: inout SinkDelivery.State) {
+        state.problem = problem
+        state.explanation = pace.problem
+    }
+
     private func logOutage() {
-        guard let reason = pace.problem else {
+        guard let reason = problem else {
             if loggedOutage?.isOver == false { log(.info, "sink delivers again", []) }
             loggedOutage?.isOver = true
             return
@@ -209,20 +225,23 @@ final class Exporter: @unchecked Sendable {
             do throws(SinkError) {
                 try deadLetters.write(batch, reason: loss.explanation)
             } catch {
-                delivery.update { $0.problem = error.message }
+                delivery.update {
+                    $0.problem = error.message
+                    $0.explanation = nil
+                }
                 log(.error, "cannot write dead letters", [("error", error.message)])
                 rest(ExportPacer.waits.max.inSeconds)
                 return false
             }
             delivery.update {
                 $0.deadLetters += UInt64(batch.count)
-                $0.problem = pace.problem
+                noteProblem(in: &$0)
             }
             if let dropped = lines.take(now: now) {
                 log(
                     .error, "sink gave up lines, which are in the file of dead letters",
                     [
-                        ("reason", loss.explanation), ("lines", "\(batch.count)"), ("file", deadLetters.path),
+                        ("reason", summary), ("lines", "\(batch.count)"), ("file", deadLetters.path),
                         ("lines_left_out", "\(dropped)"),
                     ])
             }

@@ -59,6 +59,16 @@ final class WebhookTransport: ExportTransport {
         return "HTTP \(response.status)" + (body.isEmpty ? "" : ": \(body)")
     }
 
+    func summary(of outcome: ExportOutcome) -> String? {
+        if case .received = outcome { return nil }
+        if let status = lastResponse?.status {
+            return (200..<300).contains(status) ? "HTTP \(status) with an error in its body" : "HTTP \(status)"
+        }
+        // The error of a format may quote a record too.
+        if case .rejected = outcome { return "the format cannot encode a record" }
+        return outcome.problem
+    }
+
     func close() {
         client.take()?.cancel()
         lookup = nil
