@@ -56,7 +56,7 @@ def test_coredns(store, start):
 
     store.stage_accidents()
     assert resolve("www.example.test") == {"192.0.2.1", "192.0.2.2"}
-    until(lambda: store.objects() == {("record", "test/example"): 7})
+    until(lambda: store.objects() == {("record", ""): 7})
     with store.overriding() as root:
         packs.put(packs.RECORD, '{"host": "192.0.2.9", "ttl": 60.0}')(root)
     assert resolve("www.example.test") == "failure"

@@ -44,7 +44,7 @@ def test_kubernetes(store, start):
     assert len(store.read("/registry/configmaps/default/")) == len(names)
 
     store.stage_accidents()
-    until(lambda: store.objects()[("resource", "configmaps")] > len(names))
+    until(lambda: store.objects()[("resource", "")] > len(names))
     with store.overriding() as root:
         packs.delete("/registry/configmaps/default/map-29")(root)
     assert "NotFound" in run([*kubectl, "get", "configmap", "map-29"], check=False).stderr

@@ -44,7 +44,7 @@ def test_patroni(store, nodes):
     until(lambda: second.role == "replica" and rows(second) == 100)
 
     store.stage_accidents()
-    until(lambda: store.objects() == {("leader", "demo"): 1, ("member", "demo"): 2, ("config", "demo"): 1})
+    until(lambda: store.objects() == {("leader", ""): 1, ("member", ""): 2, ("config", ""): 1})
 
     # Another ttl moves the leader key to a new lease.
     with store.survivor.client() as root:

@@ -42,7 +42,7 @@ def test_traefik(store, start):
 
     store.stage_accidents()
     assert http("GET", f"http://127.0.0.1:{port}/") == b"blue"
-    until(lambda: store.objects().items() >= {("router", "http"): 2, ("service", "http"): 2, ("middleware", "http"): 2}.items())
+    until(lambda: store.objects().items() >= {("router", ""): 2, ("service", ""): 2, ("middleware", ""): 2}.items())
     assert "basicAuth/users/0" in store.audit() and "secret-hash" not in store.audit()
     with store.overriding() as root:
         packs.put(packs.ROUTER + "servise", "green")(root)

@@ -12,7 +12,7 @@ local duration = metric.prefix_request_duration_seconds
 
 local prefixes
 local count_keys
-local declared_objects
+local declared_objects, name_groups
 local next_prefix = 1
 local counted = {} -- the last statistics of each prefix
 
@@ -21,7 +21,7 @@ local M = { audit = hook.records }
 
 function M.init(conf)
   prefixes, count_keys = conf.prefixes, conf.count_keys
-  declared_objects = conf.objects
+  declared_objects, name_groups = conf.objects, conf.name_groups
   local mistake = objects.prepare(declared_objects)
   if mistake then return false, mistake end
   local known = {}
@@ -47,7 +47,7 @@ local function count(prefix) return kv.stats(prefix) or { keys = kv.count{ prefi
 -- One scrape counts as many prefixes as fit into its time; the next continues where it stopped. Each sets all series,
 -- because those that it leaves out are removed.
 function M.metrics_collect()
-  objects.collect(declared_objects)
+  objects.collect(declared_objects, name_groups)
   if not count_keys then return end
   local start = time.monotonic()
   for _ = 1, #prefixes do

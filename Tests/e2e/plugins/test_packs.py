@@ -86,7 +86,8 @@ def test_kubernetes(server, client):
     stage_accidents("kubernetes", server, client)
     audit = audit_up_to("kubernetes", server, "/registry/configmaps/default/text")
     assert "/registry/secrets/default/a" in audit and '"value"' not in audit and "/registry/events/" not in audit
-    eventually(lambda: packs.objects("kubernetes", scrape(server)).items() >= {("resource", "secrets"): 2, ("node", ""): 1}.items())
+    eventually(lambda: packs.objects("kubernetes", scrape(server)).items() >= {("node", ""): 1}.items())
+    assert {group for _, group in packs.objects("kubernetes", scrape(server))} == {""}
 
 
 def test_patroni(server, client):
@@ -114,7 +115,7 @@ def test_patroni(server, client):
     stage_accidents("patroni", server, client)
     audit = audit_up_to("patroni", server, "/service/demo/history")
     assert "/service/demo/config" in audit and SECRET.decode() not in audit
-    eventually(lambda: packs.objects("patroni", scrape(server)) == {("leader", "demo"): 1, ("member", "demo"): 1, ("config", "demo"): 1})
+    eventually(lambda: packs.objects("patroni", scrape(server)) == {("leader", ""): 1, ("member", ""): 1, ("config", ""): 1})
 
     client.put(b"/service/demo2/config", b"{}")
     assert "reaches too far" in failure(packs.delete_prefix("/service/demo"), client)[1]
@@ -140,7 +141,7 @@ def test_coredns(server, client):
 
     stage_accidents("coredns", server, client)
     assert "2001:db8::1" in audit_up_to("coredns", server, "/skydns/test/Example/www")
-    eventually(lambda: packs.objects("coredns", scrape(server)) == {("record", "test/example"): 5, ("record", "arpa/in-addr"): 1})
+    eventually(lambda: packs.objects("coredns", scrape(server)) == {("record", ""): 6})
 
     zone = b"/skydns/uk/co/example/"
     client.put_all({zone + b"host-%d" % number: b'{"host":"192.0.2.1"}' for number in range(101)}.items())
@@ -170,7 +171,7 @@ def test_traefik(server, client):
     audit = audit_up_to("traefik", server, "write an address")
     assert "a.test" in audit and "keyFile" in audit and SECRET.decode() not in audit
     eventually(lambda: packs.objects("traefik", scrape(server)).items() >= {
-        ("router", "http"): 2, ("router", "tcp"): 1, ("middleware", "http"): 3, ("certificate", ""): 1}.items())
+        ("router", ""): 3, ("middleware", ""): 3, ("certificate", ""): 1}.items())
 
 
 def test_a_scan_with_a_pack_names_the_directory_that_it_lacks(server):

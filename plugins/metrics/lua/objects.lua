@@ -3,6 +3,8 @@ local MAX_LOOKUPS = 5000 -- of one scrape, because audit records wait for the sa
 local MAX_GROUPS = 200 -- of one kind
 
 local lookups_left, groups_left, is_complete
+local names_groups -- they are parts of stored keys, and anybody can read the metrics
+local totals -- of one kind, by the label of the group
 
 -- Iterates over the distinct segments that follow a prefix which ends in a slash. It skips the keys below each segment,
 -- so its cost does not depend on their number. The second value says whether the segment has keys below it.
@@ -32,22 +34,36 @@ local function count_names(prefix)
 end
 
 local function measure(object, path, group)
-  groups_left = groups_left - 1
+  if not totals[group] then
+    groups_left = groups_left - 1
+    totals[group] = { count = 0, bytes = 0, revision = 0 }
+  end
+  local total = totals[group]
   if object.counts == "key" then
     local pair = kv.range{ key = path, keys_only = true }[1]
-    metric.objects:set(pair and 1 or 0, object.kind, group)
-    metric.object_revision:set(pair and pair.mod_revision or 0, object.kind, group)
+    if pair then total.count, total.revision = total.count + 1, math.max(total.revision, pair.mod_revision) end
     return
   end
   local stats = kv.stats(path)
-  metric.objects:set(object.counts == "names" and count_names(path) or stats.keys, object.kind, group)
-  metric.object_bytes:set(stats.bytes, object.kind, group)
+  total.count = total.count + (object.counts == "names" and count_names(path) or stats.keys)
+  total.bytes = total.bytes + stats.bytes
+end
+
+local function report(object)
+  for group, total in pairs(totals) do
+    metric.objects:set(total.count, object.kind, group)
+    if object.counts == "key" then
+      metric.object_revision:set(total.revision, object.kind, group)
+    else
+      metric.object_bytes:set(total.bytes, object.kind, group)
+    end
+  end
 end
 
 -- Appends the parts of the object's path from the `i`th on, with each existing segment between them.
 local function expand(object, i, path, group)
   path = path .. object.parts[i]
-  if i == #object.parts then return measure(object, path, group or "") end
+  if i == #object.parts then return measure(object, path, names_groups and group or "") end
   for name, has_children in segments(path) do
     if has_children and groups_left == 0 then
       is_complete = false
@@ -75,11 +91,12 @@ function M.prepare(objects)
   end
 end
 
-function M.collect(objects)
-  lookups_left = MAX_LOOKUPS
+function M.collect(objects, name_groups)
+  lookups_left, names_groups = MAX_LOOKUPS, name_groups
   for _, object in ipairs(objects) do
-    groups_left, is_complete = MAX_GROUPS, true
+    groups_left, is_complete, totals = MAX_GROUPS, true, {}
     expand(object, 1, "", nil)
+    report(object)
     metric.objects_complete:set(is_complete and 1 or 0, object.kind)
   end
 end

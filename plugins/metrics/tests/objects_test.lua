@@ -1,7 +1,7 @@
 local function scraped(t, keys, ...)
   local kv = {}
   for _, key in ipairs(keys) do kv[key] = "x" end
-  local p = t.plugin{ kv = kv, config = { prefixes = { "/" }, objects = { ... } } }
+  local p = t.plugin{ kv = kv, config = { prefixes = { "/" }, name_groups = true, objects = { ... } } }
   t.truthy(p:metrics_collect().ok)
   return p
 end
@@ -16,6 +16,19 @@ test("a prefix counts its keys in each group", function(t)
   t.equal(p:metric("objects", "member", "note"), nil)
   t.equal(p:metric("objects", "member", "d"), nil)
   t.equal(p:metric("objects_complete", "member"), 1)
+end)
+
+test("by default no part of a key becomes a label, and all groups count together", function(t)
+  local keys = { ["/s/a/leader"] = "x", ["/s/b/leader"] = "x" }
+  for i = 1, 300 do keys[("/s/%03d/m/1"):format(i)] = "x" end
+  local p = t.plugin{ kv = keys, config = { prefixes = { "/" }, objects = {
+    { kind = "member", path = "/s/*/m/" }, { kind = "leader", path = "/s/*/leader" } } } }
+  t.truthy(p:metrics_collect().ok)
+  t.equal(p:metric("objects", "member", ""), 300)
+  t.equal(p:metric("objects", "member", "001"), nil)
+  t.equal(p:metric("objects_complete", "member"), 1)
+  t.equal(p:metric("objects", "leader", ""), 2)
+  t.equal(p:metric("object_revision", "leader", "a"), nil)
 end)
 
 test("a last star counts each name once, whatever is below it", function(t)
