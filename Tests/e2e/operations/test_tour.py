@@ -26,7 +26,7 @@ def test_the_four_uses_of_the_readme_work_together_in_one_file(tmp_path):
     (tmp_path / "plugins").symlink_to(ROOT / "plugins")
     with Webhook() as collector:
         config = "\n".join(blocks(section("README.md", "Four uses"), "toml"))
-        config = re.sub(r"10\.0\.0\.([123]):", r"127.0.0.1:\1", config).replace("http://10.0.0.9:4318/v1/logs", collector.url)
+        config = config.replace("http://10.0.0.9:4318/v1/logs", collector.url)
         with Tour(tmp_path, config=config) as tour, Client(tour.address) as client:
             for number in range(100):
                 client.put(b"/teams/blue/%d" % number, b"")

@@ -34,9 +34,9 @@ struct MemberCommands: AsyncParsableCommand {
             discussion: """
                 EXAMPLES:
                   # A new member without a vote, until it has caught up
-                  moonctl member add m4 --learner --peer-urls=http://10.0.0.4:2380
+                  moonctl member add m4 --learner --peer-urls=https://10.0.0.4:2380
                   # The same, and then give it its vote
-                  moonctl member add m4 --promote --peer-urls=http://10.0.0.4:2380
+                  moonctl member add m4 --promote --peer-urls=https://10.0.0.4:2380
                 """)
         static let isDangerous = true
         static let argumentCountError: String? = "member add command needs one name, and the URLs in --peer-urls"
@@ -109,7 +109,7 @@ struct MemberCommands: AsyncParsableCommand {
             discussion: """
                 EXAMPLES:
                   # Its new address
-                  moonctl member update 8e9e05c52164694d --peer-urls=http://10.0.0.9:2380
+                  moonctl member update 8e9e05c52164694d --peer-urls=https://10.0.0.9:2380
                 """)
         static let isDangerous = true
 

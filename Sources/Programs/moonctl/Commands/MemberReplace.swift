@@ -94,9 +94,9 @@ struct MemberReplace: ClientCommand {
         discussion: """
             EXAMPLES:
               # Show the steps
-              moonctl member replace m1 m4 --peer-urls=http://10.0.0.4:2380
+              moonctl member replace m1 m4 --peer-urls=https://10.0.0.4:2380
               # Carry them out
-              moonctl member replace m1 m4 --peer-urls=http://10.0.0.4:2380 --yes
+              moonctl member replace m1 m4 --peer-urls=https://10.0.0.4:2380 --yes
             """)
     static let isDangerous = true
 

@@ -9,7 +9,7 @@ import { Operation } from "./operation.js";
 
 const old = element("select", { name: "old" });
 const name = element("input", { name: "name", required: true, autocomplete: "off", spellcheck: "false", placeholder: "n4" });
-const url = element("input", { name: "url", type: "url", required: true, autocomplete: "off", placeholder: "http://10.0.0.5:2380" });
+const url = element("input", { name: "url", type: "url", required: true, autocomplete: "off", placeholder: "https://10.0.0.5:2380" });
 
 export const replacement = new Operation({
   title: "Replace a member",
