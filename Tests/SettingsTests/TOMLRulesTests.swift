@@ -1,4 +1,4 @@
-// The rules of TOML 1.0, each with what it allows and what it forbids. A value is compared in the form in which the
+// The rules of TOML 1.1, each with what it allows and what it forbids. A value is compared in the form in which the
 // server itself writes it.
 
 import MoonraftTOML
@@ -43,6 +43,11 @@ import Testing
         #expect(value("tiger-4711").hasSuffix("a string must be in quotes") && !value("tiger-4711").contains("tiger"))
     }
 
+    @Test func theShortEscapesNameCodePoints() {
+        #expect(value(#""\e\x41\xfc""#) == value(#""\u001BAü""#))
+        #expect(value(#""\x4""#) == "1:9: expected 2 hexadecimal digits, found '\"'")
+    }
+
     @Test func anIntegerHas64Bits() {
         #expect(value("9223372036854775808") == "1:5: the integer does not fit into 64 bits")
         #expect(value("0xFFFF_FFFF_FFFF_FFFF") == "1:5: the integer does not fit into 64 bits")
@@ -50,13 +55,14 @@ import Testing
 
     @Test(arguments: [
         "2024-02-29", "2000-02-29", "07:32:00", "23:59:60", "07:32:00.123456789", "1979-05-27T07:32:00",
+        "07:32", "1979-05-27 07:32", "1979-05-27T07:32Z", "1979-05-27T07:32-07:00",
         "1979-05-27 07:32:00.5", "1979-05-27t07:32:00z", "1979-05-27T00:32:00.999-07:30",
     ])
     func datesAndTimesKeepTheirText(_ text: String) { #expect(value(text) == text) }
 
     @Test(arguments: [
         "2023-02-29", "1900-02-29", "2024-13-01", "2024-04-31", "2024-00-10", "24:00:00", "07:60:00", "07:32:61",
-        "07:32", "07:32:00.", "7:32:00", "79-05-27", "1979-05-27T07:32", "1979-05-27T07:32:00+24:00",
+        "07:32:", "07:32.5", "07:32:00.", "7:32:00", "79-05-27", "1979-05-27T07", "1979-05-27T07:32:00+24:00",
         "1979-05-27T07:32:00+0700", "07:32:00Z",
     ])
     func datesThatNoCalendarHas(_ text: String) {
@@ -95,12 +101,15 @@ import Testing
         #expect(value("[,]") == "1:6: expected a value, found ','")
     }
 
-    @Test func inlineTablesStandOnOneLineAndAreFinished() {
+    @Test func inlineTablesMaySpanLinesAndAreFinished() {
         #expect(value("{}") == "{}")
         #expect(value("{ a.b = 1, a.c = '''\n''', 'd e' = [\n2] }") == "{ a = { b = 1, c = \"\" }, \"d e\" = [2] }")
-        #expect(value("{ a = 1, }") == "1:14: expected a key, found '}'")
-        #expect(value("{ a = 1\n}") == "1:12: expected ',' or '}', found the end of the line")
-        #expect(value("{ a = {}, a.b = 1 }") == "1:15: a is already defined in line 1")
+        #expect(value("{ a = 1, }") == "{ a = 1 }")
+        #expect(value("{ # why\r\n  a = 1 # one\n  , b = {\n c = 2,\n },\n}") == "{ a = 1, b = { c = 2 } }")
+        #expect(value("{ , }") == "1:7: expected a key, found ','")
+        #expect(value("{ a = 1,, }") == "1:13: expected a key, found ','")
+        #expect(value("{ a = 1\n b = 2 }") == "2:2: expected ',' or '}', found 'b'")
+        #expect(value("{ a =\n 1 }") == "1:10: expected a value, found the end of the line")
         #expect(reading("a = {}\na.b = 1") == "2:1: a is already defined in line 1")
         #expect(reading("a = {}\n[a.b]") == "2:2: a is already defined in line 1")
     }

@@ -75,8 +75,10 @@ extension TOMLCursor {
         case UInt8(ascii: "n"): return "\n"
         case UInt8(ascii: "f"): return "\u{C}"
         case UInt8(ascii: "r"): return "\r"
+        case UInt8(ascii: "e"): return "\u{1B}"
         case UInt8(ascii: "\""): return "\""
         case UInt8(ascii: "\\"): return "\\"
+        case UInt8(ascii: "x"): return try character(digits: 2, start)
         case UInt8(ascii: "u"): return try character(digits: 4, start)
         case UInt8(ascii: "U"): return try character(digits: 8, start)
         default:

@@ -1,4 +1,4 @@
-/// Reads TOML 1.0 (https://toml.io/en/v1.0.0) into a table whose keys and values know where they were written.
+/// Reads TOML 1.1 (https://toml.io/en/v1.1.0) into a table whose keys and values know where they were written.
 package enum TOMLDocument {
     /// The largest document that is read, in bytes. Configuration files and manifests are small; the bound
     /// keeps a wrong file name (a database, a log) from being read whole.

@@ -107,18 +107,18 @@ struct TOMLParser {
         }
     }
 
-    /// An inline table is on one line, except for newlines inside its values, and has no trailing comma.
     private mutating func inlineTable(depth: Int) throws(ConfigurationError) -> TOMLTable {
         let table = TOMLTableBuilder(at: cursor.location)
         _ = cursor.take("{")
-        cursor.skipSpaces()
-        if cursor.take("}") { return table.finished() }
-        repeat {
+        while true {
+            try cursor.skipBlank()
+            if cursor.take("}") { return table.finished() }
             try pair(in: table, depth: depth)
-            cursor.skipSpaces()
-        } while cursor.take(",")
-        guard cursor.take("}") else { throw cursor.unexpected(insteadOf: "',' or '}'") }
-        return table.finished()
+            try cursor.skipBlank()
+            guard cursor.take(",") || cursor.next == UInt8(ascii: "}") else {
+                throw cursor.unexpected(insteadOf: "',' or '}'")
+            }
+        }
     }
 
     /// A number, a Boolean, a date or a time.

@@ -116,11 +116,12 @@ enum TOMLScalar {
         return true
     }
 
-    /// Second 60 is a leap second.
+    /// The seconds are optional. Second 60 is a leap second.
     private static func takeTime(_ rest: inout Text) -> Bool {
-        guard takeNumber(2, 0...23, &rest) != nil, take(":", &rest), takeNumber(2, 0...59, &rest) != nil,
-            take(":", &rest), takeNumber(2, 0...60, &rest) != nil
+        guard takeNumber(2, 0...23, &rest) != nil, take(":", &rest), takeNumber(2, 0...59, &rest) != nil
         else { return false }
+        guard take(":", &rest) else { return true }
+        guard takeNumber(2, 0...60, &rest) != nil else { return false }
         guard take(".", &rest) else { return true }
         let fraction = rest.prefix(while: isDigit)
         rest = rest.dropFirst(fraction.count)
