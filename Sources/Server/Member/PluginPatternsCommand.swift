@@ -94,7 +94,7 @@ struct PluginPatternsCommand: ParsableCommand {
 
     private static func names(_ list: String) throws -> [String] {
         try list.split(separator: ",", omittingEmptySubsequences: false).map { name in
-            guard let pattern = ClientPattern.all.first(where: { $0.name == name }) else {
+            guard let pattern = ClientPattern.all.first(where: { $0.name == SettingText.trimmed(String(name)) }) else {
                 throw ConfigurationError(message: "there is no pattern \"\(name)\"; --help lists them")
             }
             return pattern.name

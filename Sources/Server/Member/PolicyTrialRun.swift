@@ -8,6 +8,7 @@ import MoonraftPluginTools
 import MoonraftSettings
 import MoonraftSnapshots
 import MoonraftTOML
+import MoonraftText
 
 struct PolicyTrialOptions: ParsableArguments {
     @Option(help: ArgumentHelp("Evaluate stored writes and keys as this user.", valueName: "name"))
@@ -44,7 +45,7 @@ struct PolicyTrialOptions: ParsableArguments {
 extension PluginIdentity {
     /// The caller that `--as-user` and `--as-roles` name.
     convenience init(asUser user: String?, roles: String?) {
-        let roles = roles?.split(separator: ",").map(String.init) ?? []
+        let roles = SettingText.list(roles ?? "")
         self.init(user: user ?? "", roles: roles, source: user == nil ? .none : .core)
     }
 }

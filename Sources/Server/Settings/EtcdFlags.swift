@@ -138,9 +138,9 @@ package enum EtcdFlags {
     /// `--feature-gates=InitialCorruptCheck=true,LeaseCheckpoint=false`: each gate is evaluated like a flag.
     private static func gateRemarks(_ text: String) throws(SettingText.Problem) -> [Notice] {
         var remarks: [Notice] = []
-        for part in text.split(separator: ",") {
+        for part in SettingText.list(text) {
             let chunks = part.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
-            let gate = chunks[0].drop(while: \.isWhitespace)
+            let gate = chunks[0]
             guard chunks.count == 2 else {
                 throw SettingText.Problem(message: "missing bool value for \(gate)")
             }

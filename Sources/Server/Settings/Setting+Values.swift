@@ -65,7 +65,7 @@ extension Setting {
         case .size: return .size(try SettingText.size(text))
         case .quota: return try quota(text: text)
         case .urls: return .urls(text.isEmpty ? [] : try EndpointURL.list(text).sorted())
-        case .strings: return .strings(text.split(separator: ",").map(String.init))
+        case .strings: return .strings(SettingText.list(text))
         }
     }
 

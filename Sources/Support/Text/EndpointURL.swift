@@ -124,10 +124,10 @@ package struct InitialMember: Equatable, Sendable {
     /// Reads `NAME=URL,NAME=URL,…`; a name may occur several times, each time with one URL.
     package static func list(_ text: String) throws(SettingText.Problem) -> [InitialMember] {
         var urls: [String: [EndpointURL]] = [:]
-        for part in text.split(separator: ",") {
+        for part in SettingText.list(text) {
             let chunks = part.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
             let url = try EndpointURL(chunks.count == 2 ? String(chunks[1]) : "")
-            urls[String(chunks[0]), default: []].append(url)
+            urls[SettingText.trimmed(String(chunks[0])), default: []].append(url)
         }
         return urls.sorted { $0.key.utf8.lexicographicallyPrecedes($1.key.utf8) }
             .map { InitialMember(name: $0.key, peerURLs: $0.value.sorted()) }

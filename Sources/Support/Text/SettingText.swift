@@ -100,6 +100,11 @@ package enum SettingText {
         return String(text)
     }
 
+    /// The items of a list with commas, without the white space around them and without empty ones.
+    package static func list(_ text: String) -> [String] {
+        text.split(separator: ",").map { trimmed(String($0)) }.filter { !$0.isEmpty }
+    }
+
     // MARK: - Numbers and Booleans
 
     /// Reads a decimal integer with an optional sign.

@@ -1,5 +1,6 @@
 import ArgumentParser
 import MoonraftGoText
+import MoonraftText
 
 /// The flags of all commands. A flag that is not given stays nil, so the environment or a context can set it.
 /// `GlobalOptions` has the final values.
@@ -71,7 +72,8 @@ struct GlobalFlags: ParsableArguments {
 
     /// Splits a value at its commas.
     static func list(_ text: String) -> [String] {
-        text.isEmpty ? [] : text.split(separator: ",", omittingEmptySubsequences: false).map(String.init)
+        text.isEmpty
+            ? [] : text.split(separator: ",", omittingEmptySubsequences: false).map { SettingText.trimmed(String($0)) }
     }
 
     /// Whether the value of this flag, global or not, can contain a password or a token.

@@ -32,7 +32,7 @@ struct ClusterContext: Equatable, Sendable {
 
     // MARK: Parts of it
 
-    var endpoints: [String] { values["endpoints"]?.split(separator: ",").map(String.init) ?? [] }
+    var endpoints: [String] { SettingText.list(values["endpoints"] ?? "") }
 
     /// The cluster's address, for display. As among flags, a domain overrides the endpoints.
     var place: String {

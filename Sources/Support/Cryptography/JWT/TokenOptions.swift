@@ -12,7 +12,7 @@ package struct TokenOptions: Equatable, Sendable {
 
     /// Nil if the value selects simple tokens.
     package init?(authToken value: String) throws(JWTError) {
-        let parts = value.split(separator: ",", omittingEmptySubsequences: false)
+        let parts = SettingText.list(value)
         if parts.first == "simple" { return nil }
         guard parts.first == "jwt" else {
             throw JWTError("expected \"simple\" or \"jwt,sign-method=…\", found \"\(value)\"")

@@ -61,7 +61,7 @@ struct PluginLiveScan: ClientCommand {
         request.rangeEnd = Data(keys.rangeEnd)
         request.plugin = plugin ?? ""
         request.user = asUser ?? ""
-        request.roles = asRoles?.split(separator: ",").map(String.init) ?? []
+        request.roles = SettingText.list(asRoles ?? "")
         let bar = ProgressBar("Scanning", in: .count("keys"))
         defer { bar.erase() }
         var scanned: Int64 = 0
