@@ -13,8 +13,21 @@ package enum PathResolver {
     {
         let written = configuration.member.dataDirectory
         for setting in configuration.table.all {
-            guard let file = locations[setting.key]?.file, let mapPaths = setting.mapPaths else { continue }
-            setting.write(&configuration, mapPaths(setting.read(configuration)) { resolvePath($0, relativeTo: file) })
+            guard let mapPaths = setting.mapPaths else { continue }
+            let location = locations[setting.key]
+            var unexpanded: String?
+            let value = mapPaths(setting.read(configuration)) { path in
+                let resolved = location.map { resolvePath(path, relativeTo: $0.file) } ?? path
+                if isMeantForShell(path, resolved: resolved) { unexpanded = path }
+                return resolved
+            }
+            if let unexpanded {
+                throw ConfigurationError(
+                    location: location,
+                    message:
+                        "\(setting.key): ~ and variables are not expanded in \"\(unexpanded)\"; write the full path")
+            }
+            if location != nil { setting.write(&configuration, value) }
         }
         // The member would otherwise start empty, although its operator has probably meant that data.
         let resolved = configuration.member.dataDirectory
@@ -27,6 +40,15 @@ package enum PathResolver {
                     "member.data-dir: \"\(written)\" starts at this file and has no data there, but it has data in "
                     + "the working directory; write the absolute path of this member's data")
         }
+    }
+
+    /// Whether a path has a name such as `~` or `$HOME`, and no file really has that name.
+    private static func isMeantForShell(_ path: String, resolved: String) -> Bool {
+        let names = path.split(separator: "/")
+        guard let name = path.hasPrefix("~") ? names.first : names.first(where: { $0.hasPrefix("$") }) else {
+            return false
+        }
+        return access(String(resolved.dropLast(path[name.endIndex...].count)), F_OK) != 0
     }
 
     /// The same text for paths that differ only in dots and slashes.
