@@ -15,6 +15,7 @@ final class StandardOutput: Sendable {
     private static let maxAtomicBytes = 4096
 
     private let descriptor: Int32
+    private let isTerminal: Bool
     private let maxWait: Duration
     private let thread = CachedThreadPool(name: "stdout")
     private let isWriting = Atomic(false)
@@ -24,6 +25,7 @@ final class StandardOutput: Sendable {
     init(descriptor: Int32, maxWait: Duration) {
         self.descriptor = descriptor
         self.maxWait = maxWait
+        isTerminal = isatty(descriptor) == 1
     }
 
     /// Returns when the kernel has all lines. Lines that time out may still arrive; until then, others fail at once.
@@ -42,7 +44,7 @@ final class StandardOutput: Sendable {
     }
 
     private func writeBlocking(_ lines: [UInt8]) -> SinkError? {
-        var rest = lines[...]
+        var rest = (isTerminal ? escapedForTerminal(lines) : lines)[...]
         while let end = rest.prefix(Self.maxAtomicBytes).lastIndex(of: 0x0A) ?? rest.firstIndex(of: 0x0A) {
             let count = rest[...end].withUnsafeBytes { Glibc.write(descriptor, $0.baseAddress, $0.count) }
             if count > 0 {

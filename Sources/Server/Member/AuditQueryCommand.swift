@@ -172,6 +172,7 @@ private final class Output {
     }
 
     func flush() {
+        bytes = shown(bytes, on: STDOUT_FILENO)
         var start = 0
         while start < bytes.count {
             let count = bytes[start...].withUnsafeBytes { write(STDOUT_FILENO, $0.baseAddress, $0.count) }

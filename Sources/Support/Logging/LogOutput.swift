@@ -21,6 +21,7 @@ package final class LogOutput: Sendable {
 
     /// Set once. Invariant: never empty.
     private let descriptors: [Int32]
+    private let terminals: [Int32]
     /// Descriptors that this object opened and must close.
     private let owned: [Int32]
     /// The outputs that have dropped their last record. No record waits for them. The lock also orders the writes.
@@ -51,6 +52,7 @@ package final class LogOutput: Sendable {
         }
         self.descriptors = descriptors
         self.owned = owned
+        terminals = descriptors.filter { isatty($0) == 1 }
     }
 
     deinit {
@@ -65,6 +67,7 @@ package final class LogOutput: Sendable {
             for descriptor in descriptors {
                 let wait = failing.remove(descriptor) == nil ? Self.maxWaitMilliseconds : 0
                 var request = pollfd(fd: descriptor, events: Int16(POLLOUT), revents: 0)
+                let line = terminals.contains(descriptor) ? escapedForTerminal(line) : line
                 if poll(&request, 1, wait) != 0, Self.write(line, to: descriptor) { continue }
                 failing.insert(descriptor)
                 dropped.wrappingAdd(1, ordering: .relaxed)

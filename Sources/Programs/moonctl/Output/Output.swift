@@ -36,8 +36,8 @@ struct Output {
 
     /// Writes all text. Ends the process with code 6 when standard output cannot be written.
     mutating func flush() {
-        let isWritten = Self.write(bytes, STDOUT_FILENO)
-        _ = Self.write(errorBytes, STDERR_FILENO)
+        let isWritten = Self.write(Palette.output.shown(bytes), STDOUT_FILENO)
+        _ = Self.write(Palette.errors.shown(errorBytes), STDERR_FILENO)
         bytes.removeAll(keepingCapacity: true)
         errorBytes.removeAll(keepingCapacity: true)
         if !isWritten { exitProcess(.inputOutput) }
@@ -62,6 +62,8 @@ struct Output {
 
 /// Standard input, read by lines or as a whole.
 struct StandardInput {
+    private static let chunkBytes = 64 << 10
+
     private var buffer: [UInt8] = []
     private var start = 0
     private var isAtEnd = false
@@ -86,9 +88,17 @@ struct StandardInput {
         return Array(buffer[start...])
     }
 
+    /// The input that arrives before it ends or pauses. A program may keep the pipe open while it waits for the result.
+    mutating func rest(maxPauseMilliseconds: Int32) -> [UInt8] {
+        var request = pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)
+        while buffer.count - start < Self.chunkBytes, poll(&request, 1, maxPauseMilliseconds) > 0, fill() {}
+        defer { start = buffer.count }
+        return Array(buffer[start...])
+    }
+
     private mutating func fill() -> Bool {
         if isAtEnd { return false }
-        var chunk = [UInt8](repeating: 0, count: 64 << 10)
+        var chunk = [UInt8](repeating: 0, count: Self.chunkBytes)
         while true {
             let count = read(STDIN_FILENO, &chunk, chunk.count)
             if count > 0 {

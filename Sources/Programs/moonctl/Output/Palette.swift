@@ -1,4 +1,5 @@
 import Glibc
+import MoonraftText
 
 /// Colours for one of the standard streams. It has some if the stream is a terminal, unless `--color` or `NO_COLOR`
 /// (https://no-color.org) says otherwise.
@@ -20,6 +21,10 @@ struct Palette: Sendable {
     static let plain = Palette(isOn: false)
     static let output = Palette(of: STDOUT_FILENO)
     static let errors = Palette(of: STDERR_FILENO)
+
+    /// Stands for the escape character in this program's own codes for a terminal. Nobody can guess it, so
+    /// ``shown(_:)`` can tell them from the codes in a key, a value or a message.
+    private static let ownEscape = "\u{1B}\(UInt64.random(in: (1 << 63)...UInt64.max))"
 
     let isOn: Bool
     let isTerminal: Bool
@@ -55,7 +60,17 @@ struct Palette: Sendable {
     }()
 
     func paint(_ text: String, _ color: Color) -> String {
-        isOn && !text.isEmpty ? "\u{1B}[\(color.rawValue)m\(text)\u{1B}[0m" : text
+        isOn && !text.isEmpty ? code("\(color.rawValue)m") + text + code("0m") : text
+    }
+
+    /// A control sequence that the terminal is meant to obey.
+    func code(_ sequence: String) -> String { (isTerminal ? Self.ownEscape : "\u{1B}") + "[" + sequence }
+
+    /// What is written to the stream. A terminal gets no control sequences but those of ``code(_:)``.
+    func shown(_ bytes: [UInt8]) -> [UInt8] {
+        guard isTerminal else { return bytes }
+        let parts = bytes.split(separator: Array(Self.ownEscape.utf8), omittingEmptySubsequences: false)
+        return Array(parts.map { escapedForTerminal($0) }.joined(separator: [0x1B]))
     }
 
     /// A message with its first word in the colour of its kind.

@@ -116,13 +116,13 @@ final class Screen {
     /// Replaces everything on the screen, without a moment in which it is empty. Cuts what does not fit.
     func draw(_ lines: [String]) {
         let size = size
-        var text = "\u{1B}[H"
+        var text = Palette.output.code("H")
         for (row, line) in lines.prefix(Int(size.rows)).enumerated() {
             // Erased first: after a full line, some terminals would erase its last character.
-            text += (row > 0 ? "\n" : "") + "\u{1B}[K" + Self.cut(line, to: Int(size.columns))
+            text += (row > 0 ? "\n" : "") + Palette.output.code("K") + Self.cut(line, to: Int(size.columns))
         }
         var output = Output()
-        output.text(text + "\u{1B}[J")
+        output.text(text + Palette.output.code("J"))
         output.flush()
     }
 
