@@ -138,7 +138,8 @@ let package = Package(
 
         // Support: basic types, generated messages, threads, text, cryptography, TLS, metrics and logging.
         .target(
-            name: "MoonraftAccounts", dependencies: ["MoonraftTOML", "MoonraftWire"], path: "Sources/Support/Accounts"),
+            name: "MoonraftAccounts", dependencies: ["MoonraftTOML", "MoonraftText", "MoonraftWire"],
+            path: "Sources/Support/Accounts"),
         .target(
             name: "MoonraftAdminWire", dependencies: ["MoonraftWire", protobuf], path: "Sources/Support/AdminWire"),
         .target(name: "MoonraftBase", path: "Sources/Support/Base"),
@@ -176,7 +177,9 @@ let package = Package(
         .target(
             name: "MoonraftTLS",
             dependencies: [
-                "CMoonraftSupport", "CMoonraftTLS", "MoonraftBase", "MoonraftMetrics", "MoonraftThreads", nio, nioPosix,
+                "CMoonraftSupport", "CMoonraftTLS", "MoonraftBase", "MoonraftMetrics", "MoonraftText",
+                "MoonraftThreads",
+                nio, nioPosix,
             ], path: "Sources/Support/TLS"),
         .target(
             name: "MoonraftTOML",

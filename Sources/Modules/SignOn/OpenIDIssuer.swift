@@ -59,11 +59,16 @@ struct OpenIDIssuer: Sendable, Hashable {
 
     private func bearerToken() throws(JWTError) -> String? {
         guard let tokenFile else { return nil }
+        let bytes: [UInt8]
         do {
-            let bytes = try FileReading.read(tokenFile, maximum: Self.maxBearerTokenBytes, followLinks: true)
-            return String(decoding: bytes.prefix { $0 > UInt8(ascii: " ") }, as: UTF8.self)
+            bytes = try FileReading.read(tokenFile, maximum: Self.maxBearerTokenBytes, followLinks: true)
         } catch {
             throw JWTError("\(tokenFile): \(error.message)")
+        }
+        do {
+            return String(SettingText.trimmed(try TextFile.text(bytes)).prefix { $0 > " " })
+        } catch {
+            throw JWTError("\(tokenFile): \(error)")
         }
     }
 }

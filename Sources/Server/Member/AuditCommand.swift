@@ -6,6 +6,7 @@ import MoonraftAuditSearch
 import MoonraftPluginSinks
 import MoonraftPluginTools
 import MoonraftTOML
+import MoonraftText
 
 struct AuditCommand: CommandGroup {
     static let configuration = CommandConfiguration(
@@ -38,13 +39,15 @@ struct AuditVerifyCommand: ParsableCommand {
     var files: [String]
 
     func run() throws {
-        let keys = try keyFiles.map { path in
-            var key = try contents(path)
-            while key.last == 0x0A || key.last == 0x0D { key.removeLast() }
-            return key
+        let keys = try keyFiles.flatMap { path in
+            let file = try contents(path)
+            let key = SavedSecret.bytes(in: file)
+            // Releases up to 0.8.0 made the mark part of the key, and their records must stay verifiable.
+            return file.starts(with: TextFile.byteOrderMark) ? [key, TextFile.byteOrderMark + key] : [key]
         }
         let signers = try publicKeys.map { path in
-            guard let signer = CheckpointKey(pem: try contents(path)) else {
+            let file = try contents(path)
+            guard let pem = try? PEMText.cleaned(file), let signer = CheckpointKey(pem: pem) else {
                 throw ConfigurationError(message: "\(path): expected a public key or a certificate in PEM form")
             }
             return signer

@@ -29,7 +29,7 @@ struct CheckCommand: ParsableCommand {
             let plugins = try LoadedPlugins(loaded) { line in
                 guard line.level == .warning || line.level == .error else { return }
                 let fields = line.fields.map { " \($0.name)=\($0.value)" }.joined()
-                warn("plugin \(line.plugin): \(line.message)\(fields)")
+                warn("warning: plugin \(line.plugin): \(line.message)\(fields)")
             }
             do {
                 let peers = try PeerTLS(loaded, logger: nil).problems(at: loaded.configuration.peers.advertise)
@@ -41,7 +41,7 @@ struct CheckCommand: ParsableCommand {
             }
             for module in Program.modules { try module.check(loaded) { print("warning: \($0)") } }
             let users = loaded.configuration.auth.usersFile
-            if !users.isEmpty { _ = try DeclaredUsers.read(users) }
+            for warning in users.isEmpty ? [] : try DeclaredUsers.read(users).warnings { print("warning: \(warning)") }
             print("\(whose)configuration ok, \(plugins.set.plugins.count) plugins ok")
         }
     }

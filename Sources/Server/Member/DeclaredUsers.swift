@@ -123,6 +123,9 @@ final class DeclaredUsers {
             let latest = try Self.read(file)
             fileProblem = nil
             guard latest != wanted else { return }
+            for warning in latest.warnings {
+                logger.warning("a password may not be the intended one", metadata: ["reason": "\(warning)"])
+            }
             verified = verified.filter { latest.users[$0.key]?.password == wanted?.users[$0.key]?.password }
             wanted = latest
             comparison = nil

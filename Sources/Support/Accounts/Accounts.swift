@@ -1,5 +1,6 @@
 import FoundationEssentials
 import MoonraftTOML
+import MoonraftText
 import MoonraftWire
 
 /// Users and roles, as a file declares them or as a cluster has them.
@@ -31,6 +32,8 @@ package struct Accounts: Equatable, Sendable {
     package var users: [String: User]
     /// Whether the users and roles that are not listed must be deleted. Root stays.
     package var prunes = false
+    /// Passwords that are probably not what their author meant.
+    package private(set) var warnings: [String] = []
 
     package init(isEnabled: Bool?, users: [String: User] = [:]) {
         self.isEnabled = isEnabled
@@ -67,8 +70,15 @@ extension Accounts {
                 throw ConfigurationError(
                     location: unknown.location, message: "user.roles: the file declares no role \"\(unknown.text)\"")
             }
-            users[try user.newName(among: users.keys)] = User(
-                password: try user.password(directory: directory, environment), roles: Set(granted.map(\.text)))
+            let name = try user.newName(among: users.keys)
+            let password = try user.password(directory: directory, environment)
+            users[name] = User(password: password, roles: Set(granted.map(\.text)))
+            if case .plain(let text) = password,
+                let doubt = text.contains(where: \.isNewline)
+                    ? "has several lines" : SavedSecret.doubt(about: Array(text.utf8))
+            {
+                warnings.append("\(file): the password of \"\(name)\" \(doubt)")
+            }
         }
         if isEnabled == true, users["root"]?.roles.contains("root") != true {
             throw root.error("enabled", "needs a user \"root\" with the role \"root\"")
@@ -117,12 +127,10 @@ extension TOMLReader {
             text = environment[variable] ?? ""
         case (let path?, nil):
             key = "password-file"
-            do { text = try ConfigurationFile.read(path.hasPrefix("/") ? path : directory + path) } catch {
-                throw self.error(key, error.message)
-            }
+            let full = path.hasPrefix("/") ? path : directory + path
+            do { text = try TextFile.read(full) } catch { throw self.error(key, "cannot read \(full): \(error)") }
         }
-        // Editors end a file with a line break.
-        let password = String(text.last?.isNewline == true ? text.dropLast() : text[...])
+        let password = String(decoding: SavedSecret.bytes(in: Array(text.utf8)), as: UTF8.self)
         if password.isEmpty { throw error(key, "the password is empty or missing") }
         guard password.utf8.count <= Accounts.maxPasswordBytes, !password.utf8.contains(0) else {
             throw error(key, "a password has at most \(Accounts.maxPasswordBytes) bytes, and none of them is zero")

@@ -1,6 +1,7 @@
 import CMoonraftSupport
 import CMoonraftTLS
 import Glibc
+import MoonraftText
 
 /// The files of a context. An empty path means that there is none.
 package struct TLSFiles: Sendable, Equatable {
@@ -33,7 +34,7 @@ extension TLSFiles {
     /// CA bundles are a few hundred kilobytes, long revocation lists a few megabytes.
     private static let maxBytes = 64 << 20
 
-    static func read(_ part: Part, _ path: String) throws(Problem) -> [UInt8] {
+    package static func read(_ part: Part, _ path: String) throws(Problem) -> [UInt8] {
         func problem(_ reason: String) -> Problem { Problem(part: part, path: path, reason: reason) }
         // A pipe without a writer must not block the thread.
         let descriptor = moonraft_open(path, O_RDONLY | O_NONBLOCK, 0)
@@ -56,7 +57,18 @@ extension TLSFiles {
         // Files are often emptied before they are written. Without authorities or revocations, untrusted clients could
         // connect.
         if bytes.isEmpty { throw problem("is empty") }
-        return bytes
+        return try cleaned(bytes, part, path)
+    }
+
+    /// The content of a file in the form that OpenSSL reads completely.
+    package static func cleaned(_ bytes: [UInt8], _ part: Part, _ path: String) throws(Problem) -> [UInt8] {
+        do {
+            return try PEMText.cleaned(bytes)
+        } catch {
+            // A revocation list may also be in DER.
+            if part == .revocations { return bytes }
+            throw Problem(part: part, path: path, reason: error.message)
+        }
     }
 }
 

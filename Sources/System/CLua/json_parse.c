@@ -283,6 +283,14 @@ static cached_tree *bring_forward(const char *text, size_t count) {
     return cache;
 }
 
+// The cause of an error at a byte that the author of the text cannot see.
+static const char *visible_problem(const json_parser *d) {
+    if (d->is_limit || d->p >= d->end) return d->problem;
+    if (memcmp(d->p, "\xEF\xBB\xBF", 3) == 0) return "byte order mark";
+    unsigned char byte = (unsigned char)*d->p;
+    return byte == 0 || byte >= 0xFE ? "not UTF-8 text" : d->problem;
+}
+
 static int parse(lua_State *L, cached_tree *tree, const char *text, size_t count, size_t max_nodes) {
     if (!reserve(tree, max_nodes * sizeof(json_node) + 2 * count + JSON_PADDING)) vm_exceed(L, MOONRAFT_MEMORY);
     json_node *nodes = tree->memory;
@@ -298,7 +306,7 @@ static int parse(lua_State *L, cached_tree *tree, const char *text, size_t count
     }
     *tree = (cached_tree){nodes, tree->capacity, d.problem ? NULL : copy, count, d.values};
     vm_of(L)->has_met_json_limit = d.is_limit;
-    if (d.problem) vm_fail(L, "%s at byte %d", d.problem, (int)(d.p - copy) + 1);
+    if (d.problem) vm_fail(L, "%s at byte %d", visible_problem(&d), (int)(d.p - copy) + 1);
     return !d.problem;
 }
 

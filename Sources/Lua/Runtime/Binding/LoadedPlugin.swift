@@ -63,6 +63,7 @@ package final class LoadedPlugin: @unchecked Sendable {
     var placeholders: Set<Int> { values.placeholders }
     package var files: [ConfiguredFile] { values.files }
     package var secretFiles: [SecretFile] { values.secretFiles }
+    var secretWarnings: [String] { values.warnings }
     let credentials: CredentialSources
     package let providers: [BoundProvider]
     let sources: LuaSources

@@ -348,7 +348,9 @@ extension HostFunction {
                 "SHA-256 as hexadecimal text; not of a password.")
         case .filePath: Definition(":file", "path", .everything, [], returns: ["string"], "The path.")
         case .fileRead:
-            Definition(":file", "read", [.initialize], [], returns: ["string"], "The content, at most 1 MiB.")
+            Definition(
+                ":file", "read", [.initialize], [], returns: ["string"],
+                "The content without a byte order mark, at most 1 MiB.")
         case .requestWarn:
             Definition(
                 ":req", "warn", [.authz, .admitMutate, .admitValidate], [.init("text", "string")],

@@ -71,6 +71,6 @@ package enum SecretFunctions {
         } catch {
             throw HostError(error.message)
         }
-        bytes.withUnsafeBytes { call.push($0) }
+        TextFile.withoutMark(bytes[...]).withUnsafeBytes { call.push($0) }
     }
 }

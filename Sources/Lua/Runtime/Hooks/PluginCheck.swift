@@ -20,6 +20,9 @@ package enum PluginCheck {
                     ("reason", lintError.message),
                 ])
         }
+        for warning in plugin.secretWarnings {
+            plugin.log(.warning, "a secret may not be the intended one", [("reason", warning)])
+        }
         guard plugin.mode != .off, !plugin.manifest.isLibrary else { return }
         var roles: [VMRole] = []
         if !plugin.hooks.isDisjoint(with: [.request, .scripts]) { roles.append(.request) }
@@ -92,14 +95,14 @@ package enum PluginCheck {
         guard let vm = moonraft_vm_create(&options) else { throw PluginError(message: "out of memory") }
         defer { moonraft_vm_destroy(vm) }
         for file in package.files where file.path.hasSuffix(".lua") && (tests || !file.path.hasPrefix("tests/")) {
-            let status = file.bytes.withUnsafeBufferPointer {
+            let status = file.lua.withUnsafeBufferPointer {
                 moonraft_vm_check(vm, package.chunk(file), $0.baseAddress, $0.count)
             }
             guard status != MOONRAFT_OK.int32 else { continue }
             let outcome = moonraft_vm_outcome(vm).pointee
             let text = String(
                 decoding: UnsafeBufferPointer(start: outcome.text, count: outcome.text_count), as: UTF8.self)
-            throw PluginError(file: "\(package.directory)/\(file.path)", message: text)
+            throw PluginError(file: "\(package.directory)/\(file.path)", message: file.textProblem?.description ?? text)
         }
     }
 }

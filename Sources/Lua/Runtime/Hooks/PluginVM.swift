@@ -127,7 +127,7 @@ final class PluginVM {
             throw Failure(kind: .lua, message: "no record file")
         }
         let budget = plugin.budget(.initialize)
-        let status = record.bytes.withUnsafeBufferPointer {
+        let status = record.lua.withUnsafeBufferPointer {
             moonraft_vm_load(created, plugin.package.chunk(record), $0.baseAddress, $0.count, 0, budget)
         }
         if status != MOONRAFT_OK.int32 { throw failure(status) }

@@ -15,7 +15,7 @@ struct LuaSource {
     init(_ file: PluginPackage.File, isEntry: Bool) {
         path = file.path
         self.isEntry = isEntry
-        tokens = LuaLexer.tokens(file.bytes)
+        tokens = LuaLexer.tokens(file.lua)
         let last = tokens.dropLast().suffix(2).map(\.text)
         hookTable = isEntry && last.first == "return" ? last.last : nil
         var written: Set<String> = []

@@ -3,7 +3,11 @@
 package enum PluginLint {
     /// The errors by file and line. Test files are not checked, because tests run them.
     package static func errors(_ package: PluginPackage, _ manifest: PluginManifest) -> [LuaLintError] {
-        findings(package, manifest).filter { $0.unavailable == nil }
+        let misencoded = package.code.compactMap { file -> LuaLintError? in
+            guard case .notUTF8(let line) = file.textProblem else { return nil }
+            return LuaLintError(file: file.path, line: line, message: "this line is not UTF-8 text")
+        }
+        return misencoded + findings(package, manifest).filter { $0.unavailable == nil }
     }
 
     /// One line for each library that uses names which the sandbox does not have.

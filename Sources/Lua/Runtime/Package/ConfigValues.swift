@@ -2,6 +2,7 @@ import CMoonraftLua
 import Glibc
 import MoonraftPluginSinks
 import MoonraftTOML
+import MoonraftText
 
 /// The secrets and files of a checked configuration, by handle number from 1.
 package struct ConfigValues: Sendable {
@@ -10,6 +11,8 @@ package struct ConfigValues: Sendable {
     private(set) var secretFiles: [SecretFile] = []
     /// The numbers of the secrets that are placeholders.
     private(set) var placeholders: Set<Int> = []
+    /// Secrets that are probably not what their author meant.
+    private(set) var warnings: [String] = []
     private let directory: String
     /// False where the files and the environment of the member are unknown: for the defaults in a manifest, and for a set
     /// that is about to be pushed.
@@ -64,12 +67,14 @@ package struct ConfigValues: Sendable {
     }
 
     /// Returns nil unless this is the member that will use the secret.
-    func readSecretVariable(
+    mutating func readSecretVariable(
         _ name: String, _ fail: (String) -> ConfigurationError
     ) throws(ConfigurationError) -> [UInt8]? {
         guard isOnMember else { return nil }
         guard let text = getenv(name) else { throw fail("the environment variable \(name) is not set") }
-        return Array(String(cString: text).utf8)
+        let secret = Array(String(cString: text).utf8)
+        if let doubt = SavedSecret.doubt(about: secret) { warnings.append("the secret in \(name) \(doubt)") }
+        return secret
     }
 
     /// Returns nil unless this is the member that will use the secret.
@@ -82,6 +87,7 @@ package struct ConfigValues: Sendable {
         do {
             let file = if let same = known.first(where: { $0.path == full }) { same } else { try SecretFile(full) }
             secretFiles.append(file)
+            if let doubt = SavedSecret.doubt(about: file.secret) { warnings.append("the secret in \(full) \(doubt)") }
             return file.secret
         } catch {
             throw fail("\(full): \(error.message)")
@@ -92,16 +98,19 @@ package struct ConfigValues: Sendable {
 /// A secret that is given as `{ file = "PATH" }`, as it was when it was read.
 package struct SecretFile: Sendable {
     private static let maxBytes = 64 << 10
+    private static let marksOfUTF16: [[UInt8]] = [[0xFF, 0xFE], [0xFE, 0xFF]]
 
     package let path: String
     package let secret: [UInt8]
 
     package init(_ path: String) throws(FileReading.Failure) {
-        var bytes = try FileReading.read(path, maximum: Self.maxBytes, followLinks: true)
-        // Files from an editor or `echo` end with a newline, which is not part of the secret.
-        while let last = bytes.last, last == 0x0A || last == 0x0D { bytes.removeLast() }
+        let bytes = try FileReading.read(path, maximum: Self.maxBytes, followLinks: true)
+        // A key may be random bytes, so other files that are not text only get a warning.
+        if Self.marksOfUTF16.contains(Array(bytes.prefix(2))) {
+            throw FileReading.Failure(message: "it is UTF-16, not UTF-8 text")
+        }
         self.path = path
-        secret = bytes
+        secret = SavedSecret.bytes(in: bytes)
     }
 
     /// The file as it is now; nil if its secret is the same.

@@ -18,7 +18,7 @@ package final class LineCoverage: @unchecked Sendable {
     package init(_ package: PluginPackage) {
         guard let pointer = moonraft_coverage_create() else { preconditionFailure("out of memory for the coverage") }
         self.pointer = pointer
-        sources = package.code.map { ($0, moonraft_coverage_add(pointer, package.chunk($0), $0.bytes, $0.bytes.count)) }
+        sources = package.code.map { ($0, moonraft_coverage_add(pointer, package.chunk($0), $0.lua, $0.lua.count)) }
     }
 
     deinit { moonraft_coverage_destroy(pointer) }
@@ -26,7 +26,7 @@ package final class LineCoverage: @unchecked Sendable {
     package var files: [File] {
         owner.assertCurrent()
         return sources.map { file, states in
-            let texts = file.bytes.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
+            let texts = file.lua.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
             let numbers = (1...texts.count).filter {
                 states[$0] != MOONRAFT_LINE_WITHOUT_CODE && !Self.onlyEndsBlocks(texts[$0 - 1])
             }

@@ -18,7 +18,7 @@ package final class LuaSources: @unchecked Sendable {
         self.pointer = pointer
         for (owner, modules) in libraries.map({ ($0.package, $0.modules) }) + [(package, package.modules)] {
             for (module, file) in modules {
-                file.bytes.withUnsafeBufferPointer {
+                file.lua.withUnsafeBufferPointer {
                     moonraft_sources_add(pointer, module, owner.chunk(file), $0.baseAddress, $0.count)
                 }
             }

@@ -77,9 +77,8 @@ package struct PluginManifest: Sendable {
     package init(_ package: PluginPackage) throws(PluginError) {
         let path = "\(package.directory)/\(Self.fileName)"
         guard let file = package.file(Self.fileName) else { throw PluginError(file: path, message: "no such file") }
-        guard let text = String(validating: file.bytes, as: UTF8.self) else {
-            throw PluginError(file: path, message: "not UTF-8 text")
-        }
+        let text: String
+        do { text = try TextFile.text(file.bytes) } catch { throw PluginError(file: path, message: "\(error)") }
         do {
             try self.init(try TOMLDocument.parse(text: text, file: path), package: package)
         } catch {

@@ -10,6 +10,18 @@ package final class PluginPackage: Sendable {
         /// Path below the package, with `/` between parts.
         package let path: String
         package let bytes: [UInt8]
+
+        /// What `lua` would compile: the file without a byte order mark, and without a first line such as `#!/bin/lua`.
+        package var lua: [UInt8] {
+            let code = TextFile.withoutMark(bytes[...])
+            return Array(code.first == UInt8(ascii: "#") ? code.drop { $0 != 0x0A } : code)
+        }
+
+        /// Nil for UTF-8 text. Other code still loads if it compiles, because clusters have stored such plugins.
+        var textProblem: TextFile.Problem? {
+            do { _ = try TextFile.text(bytes) } catch { return error }
+            return nil
+        }
     }
 
     package static let maxFiles = 256

@@ -4,6 +4,8 @@ import Glibc
 package enum FileReading {
     package struct Failure: Error, Equatable {
         package let message: String
+
+        package init(message: String) { self.message = message }
     }
 
     package static func reason(_ code: Int32) -> String { String(cString: strerror(code)) }

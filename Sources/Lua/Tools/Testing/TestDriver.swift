@@ -67,7 +67,7 @@ final class TestDriver {
         var prelude = TestPrelude.source
         let status = prelude.withUTF8 { moonraft_vm_prelude(vm, "t", $0.baseAddress, $0.count, Self.budget) }
         guard status == MOONRAFT_OK.int32 else { return failed("test library: \(text)") }
-        let loaded = file.bytes.withUnsafeBufferPointer {
+        let loaded = file.lua.withUnsafeBufferPointer {
             moonraft_vm_load(vm, package.chunk(file), $0.baseAddress, $0.count, 1, Self.budget)
         }
         guard loaded == MOONRAFT_OK.int32 else { return failed(text) }

@@ -1,4 +1,5 @@
 import FoundationEssentials
+import MoonraftText
 import MoonraftThreads
 import Synchronization
 
@@ -9,10 +10,15 @@ final class AWSCredentialSource: Sendable {
     /// The pause after a renewal that has failed, or has brought credentials that are due themselves.
     static let retrySeconds: Int64 = 10
 
+    private struct FileProblem: Error, CustomStringConvertible {
+        let description: String
+        var isMisencoded = false
+    }
+
     private let environment: [String: String]
     private let region: String
     private let client: AWSClient
-    private let sharedFile: FollowedFiles<AWSCredentials, ArchiveError>
+    private let sharedFile: FollowedFiles<AWSCredentials, FileProblem>
     private let cached = Mutex<(credentials: AWSCredentials, renewAt: Int64)?>(nil)
 
     init(environment: [String: String], region: String, client: AWSClient) {
@@ -22,10 +28,16 @@ final class AWSCredentialSource: Sendable {
         let file = environment["AWS_SHARED_CREDENTIALS_FILE"] ?? "\(environment["HOME"] ?? "")/.aws/credentials"
         let profile = environment["AWS_PROFILE"] ?? "default"
         sharedFile = FollowedFiles("credentials of the archive", at: [file], isOptional: true) {
-            () throws(ArchiveError) in
-            guard let text = try? String(contentsOfFile: file, encoding: .utf8),
-                let found = AWSCredentials(profile: profile, in: text)
-            else { throw ArchiveError("\(file) has no keys for the profile \(profile)") }
+            () throws(FileProblem) in
+            let lacksKeys = FileProblem(description: "\(file) has no keys for the profile \(profile)")
+            let text: String
+            do throws(TextFile.Problem) {
+                text = try TextFile.read(file)
+            } catch {
+                guard case .notUTF8 = error else { throw lacksKeys }
+                throw FileProblem(description: "\(file): \(error)", isMisencoded: true)
+            }
+            guard let found = AWSCredentials(profile: profile, in: text) else { throw lacksKeys }
             return found
         }
     }
@@ -41,8 +53,8 @@ final class AWSCredentialSource: Sendable {
         do {
             return try sharedFile.newest()
         } catch {
-            // A mistyped profile must not lead to the identity of the machine.
-            guard environment["AWS_PROFILE"] == nil,
+            // Neither a mistyped profile nor a wrong encoding may lead to the identity of the machine.
+            guard environment["AWS_PROFILE"] == nil, !error.isMisencoded,
                 let role = AWSRole.container(in: environment) ?? AWSRole.instance(in: environment)
             else { throw ArchiveError("\(AWSCredentials.advice). \(error)") }
             return try credentials(of: role, at: now)

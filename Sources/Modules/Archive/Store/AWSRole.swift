@@ -102,10 +102,11 @@ enum AWSRole: Equatable {
     }
 
     private static func token(in file: String) throws -> String {
-        guard let text = try? String(contentsOfFile: file, encoding: .utf8) else {
-            throw ArchiveError("cannot read the token for AWS in \(file)")
+        do {
+            return firstLine(of: SettingText.trimmed(try TextFile.read(file)))
+        } catch {
+            throw ArchiveError("cannot read the token for AWS in \(file): \(error)")
         }
-        return firstLine(of: text)
     }
 
     private static func firstLine(of text: String) -> String {

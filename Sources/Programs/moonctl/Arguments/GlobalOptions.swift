@@ -85,7 +85,7 @@ struct GlobalOptions: Sendable {
         if password.isEmpty {
             let parts = user.split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
             name = String(parts[0])
-            secret = parts.count == 2 ? String(parts[1]) : Terminal.askPassword("Password: ")
+            secret = parts.count == 2 ? String(parts[1]) : try Terminal.askPassword("Password: ")
         }
         return name.isEmpty || secret.isEmpty ? nil : .password(user: name, password: secret)
     }

@@ -5,7 +5,7 @@ import MoonraftText
 /// The terminal in which the command was started. Passwords may also come from a pipe.
 enum Terminal {
     /// Asks on standard error, which is not redirected with the output, and reads one line without echo.
-    static func askPassword(_ prompt: String) -> String {
+    static func askPassword(_ prompt: String) throws(CommandError) -> String {
         // Before the prompt, because the terminal would show a quick reply, and this call would then discard it.
         let isHidden = moonraft_terminal_hide_input() == 0
         var output = Output()
@@ -15,7 +15,12 @@ enum Terminal {
         if isHidden { moonraft_terminal_show_input() }
         output.error("")
         output.flush()
-        return SettingText.trimmed(line)
+        return try password(in: line)
+    }
+
+    static func password(in line: [UInt8]) throws(CommandError) -> String {
+        guard let text = try? TextFile.text(line) else { throw .badArguments("the password is not UTF-8 text") }
+        return SettingText.trimmed(text)
     }
 
     /// Asks on standard error. Anything but a yes is a no.
@@ -23,7 +28,7 @@ enum Terminal {
         var output = Output()
         output.errorText("\(question) [y/N] ")
         output.flush()
-        return ["y", "yes"].contains(SettingText.trimmed(readLine()).lowercased())
+        return ["y", "yes"].contains(SettingText.trimmed(String(decoding: readLine(), as: UTF8.self)).lowercased())
     }
 
     /// Reads from the terminal from now on, if the process has one.
@@ -36,22 +41,22 @@ enum Terminal {
 
     /// Asks for a new password twice.
     static func askNewPassword(of user: String) throws(CommandError) -> String {
-        let password = askPassword("Password of \(user): ")
+        let password = try askPassword("Password of \(user): ")
         if password.isEmpty { throw .badArguments("empty password") }
-        if askPassword("Type password of \(user) again for confirmation: ") != password {
+        if try askPassword("Type password of \(user) again for confirmation: ") != password {
             throw .badArguments("given passwords are different")
         }
         return password
     }
 
     /// Reads a line byte by byte, because the bytes after it belong to the next prompt or to the command.
-    static func readLine() -> String {
+    static func readLine() -> [UInt8] {
         var line: [UInt8] = []
         var byte: UInt8 = 0
         while true {
             let count = read(STDIN_FILENO, &byte, 1)
             if count < 0, errno == EINTR { continue }
-            if count <= 0 || byte == 0x0A { return String(decoding: line, as: UTF8.self) }
+            if count <= 0 || byte == 0x0A { return line }
             line.append(byte)
         }
     }

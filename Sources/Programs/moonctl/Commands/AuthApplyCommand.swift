@@ -37,6 +37,9 @@ struct AuthApplyCommand: ClientCommand {
         } catch {
             throw .badArguments("\(error)")
         }
+        var output = Output()
+        for warning in wanted.warnings { output.error("Warning: \(warning)") }
+        output.flush()
         if prune, wanted.users.isEmpty, wanted.roles.isEmpty {
             throw .badArguments("\(file) declares no user and no role, so --prune would delete all of them")
         }

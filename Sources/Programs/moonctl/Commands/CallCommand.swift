@@ -1,6 +1,7 @@
 import ArgumentParser
 import Moonraft
 import MoonraftAdminWire
+import MoonraftText
 import MoonraftWire
 
 /// `call`: runs a procedure of a plugin. It never repeats a call, because the first one may have taken effect.
@@ -24,7 +25,7 @@ struct CallCommand: ClientCommand {
         guard name.contains("/") else { throw .badArguments("call command needs a name of the form PLUGIN/PROCEDURE") }
         var input = StandardInput()
         let bytes = arguments?.bytes == Array("-".utf8) ? input.rest() : arguments?.bytes ?? []
-        guard let text = String(validating: bytes, as: UTF8.self) else {
+        guard let text = try? TextFile.text(bytes) else {
             throw .badArguments("the arguments are not UTF-8, so they are not JSON")
         }
         if dryRun { return try await tryOut(text) }

@@ -130,27 +130,24 @@ struct ImportCommand: ClientCommand {
         session.line("Imported \(counted(pairs.count - skipped, "key"))" + (skipExisting ? ", skipped \(skipped)" : ""))
     }
 
-    private func read() throws(CommandError) -> [UInt8] {
+    private func read() throws(CommandError) -> String {
         var input = StandardInput()
-        guard let file, file != "-" else { return input.rest() }
-        guard let stream = fopen(file, "re") else {
-            throw CommandError(.error, "cannot read \(file): \(String(cString: strerror(errno)))")
+        do {
+            guard let file, file != "-" else { return try TextFile.text(input.rest()) }
+            return try TextFile.read(file, maxBytes: .max)
+        } catch {
+            guard case .notUTF8 = error else { throw CommandError(.error, "cannot read \(file ?? "-"): \(error)") }
+            throw CommandError(.invalidInput, "\(error)", hint: "Nothing was imported.")
         }
-        defer { fclose(stream) }
-        let bytes = ChildProcess.readAll(stream)
-        if ferror(stream) != 0 {
-            throw CommandError(.error, "cannot read \(file): \(String(cString: strerror(errno)))")
-        }
-        return bytes
     }
 
     /// Reads all lines, so that a damaged export writes nothing.
-    static func parse(_ text: [UInt8], prefix: Key) throws(CommandError) -> [(key: Key, value: Value)] {
+    static func parse(_ text: String, prefix: Key) throws(CommandError) -> [(key: Key, value: Value)] {
         var pairs = [(key: Key, value: Value)]()
         var keys = Set<Key>()
         let decoder = JSONDecoder()
-        for (index, line) in text.split(separator: 0x0A, omittingEmptySubsequences: false).enumerated()
-        where !line.isEmpty {
+        for (index, line) in text.utf8.split(separator: 0x0A, omittingEmptySubsequences: false).enumerated()
+        where !line.allSatisfy(" \t\r".utf8.contains) {
             func invalid(_ problem: String) -> CommandError {
                 CommandError(.invalidInput, "line \(index + 1) \(problem)", hint: "Nothing was imported.")
             }

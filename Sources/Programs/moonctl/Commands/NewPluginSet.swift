@@ -2,6 +2,7 @@ import ArgumentParser
 import FoundationEssentials
 import Moonraft
 import MoonraftStateMachine
+import MoonraftText
 import MoonraftWire
 import SwiftProtobuf
 
@@ -19,9 +20,7 @@ struct NewSetOptions: ParsableArguments {
             throw .badArguments("--message has more than \(PluginState.maxMessageBytes) bytes")
         }
         if file.isEmpty { return "" }
-        guard let data = FileManager.default.contents(atPath: file), let text = String(validating: data, as: UTF8.self)
-        else { throw CommandError(.error, "cannot read \(file)") }
-        return text
+        do { return try TextFile.read(file) } catch { throw CommandError(.error, "cannot read \(file): \(error)") }
     }
 }
 

@@ -1,6 +1,5 @@
 import ArgumentParser
 import Moonraft
-import MoonraftText
 import MoonraftWire
 
 /// `user add | delete | get | list | passwd | grant-role | revoke-role`.
@@ -20,7 +19,7 @@ struct UserCommands: AsyncParsableCommand {
 
         func read(of user: String) throws(CommandError) -> String {
             if interactive { return try Terminal.askNewPassword(of: user) }
-            let password = SettingText.trimmed(Terminal.readLine())
+            let password = try Terminal.password(in: Terminal.readLine())
             if password.isEmpty { throw .badArguments("empty password") }
             return password
         }

@@ -1,5 +1,6 @@
 import CMoonraftCurl
 import Moonraft
+import MoonraftTLS
 import NIOPosix
 import Synchronization
 
@@ -50,7 +51,7 @@ final class HTTPExchange: Sendable {
                     for header in headers { moonraft_curl_add_header(curl, header) }
                     moonraft_curl_limit_time(curl, milliseconds, 0)
                     let response = moonraft_curl_send(
-                        curl, method, self.route(curl) + path, body, body.count, Self.maxResponseBytes,
+                        curl, method, try self.route(curl) + path, body, body.count, Self.maxResponseBytes,
                         milliseconds / 1000 + 1)
                     guard response.status != 0 else { throw ConnectError(String(cString: response.error)) }
                     let bytes = UnsafeRawBufferPointer(start: response.body, count: response.count)
@@ -63,21 +64,24 @@ final class HTTPExchange: Sendable {
     }
 
     /// Makes the next request connect as the calls of the library do, and returns the origin of its URL.
-    private func route(_ curl: OpaquePointer) -> String {
+    private func route(_ curl: OpaquePointer) throws -> String {
         moonraft_curl_bypass_proxy(curl)
         switch endpoint.address {
         case .tcp: moonraft_curl_connect_to(curl, endpoint.authority)
         case .unix(let path): moonraft_curl_connect_to_socket(curl, path)
         }
         guard endpoint.usesTLS(hasOptions: tls != nil) else { return "http://\(endpoint.authority)" }
-        if case .file(let authorities) = tls?.trustRoots {
-            moonraft_curl_trust_only(curl, authorities, nil)
+        if case .file(let path) = tls?.trustRoots {
+            let authorities = try TLSFiles.read(.authorities, path)
+            moonraft_curl_trust_only_pem(curl, authorities, authorities.count)
         } else if environment("SSL_CERT_FILE") != nil || environment("SSL_CERT_DIR") != nil {
             // libcurl does not read OpenSSL's variables.
             moonraft_curl_trust_only(curl, environment("SSL_CERT_FILE"), environment("SSL_CERT_DIR"))
         }
         if case .file(let chain) = tls?.identity?.certificateChain, case .file(let key) = tls?.identity?.privateKey {
-            moonraft_curl_identify(curl, chain, key)
+            let certificate = try TLSFiles.read(.certificate, chain)
+            let privateKey = try TLSFiles.read(.key, key)
+            moonraft_curl_identify_pem(curl, certificate, certificate.count, privateKey, privateKey.count)
         }
         if tls?.insecureSkipVerify == true { moonraft_curl_skip_verification(curl) }
         if let name = tls?.serverName { return "https://\(name)" }

@@ -57,23 +57,18 @@ struct ContextFile: Equatable, Sendable {
 
     /// An absent file has no contexts.
     static func read(_ path: String) throws(CommandError) -> ContextFile {
-        guard let stream = fopen(path, "re") else {
+        var status = stat()
+        guard stat(path, &status) == 0 else {
             if errno == ENOENT || errno == ENOTDIR { return ContextFile() }
             throw failure(path)
         }
-        defer { fclose(stream) }
-        var bytes = [UInt8](repeating: 0, count: TOMLDocument.maxBytes + 1)
-        let count = fread(&bytes, 1, bytes.count, stream)
-        if ferror(stream) != 0 { throw failure(path) }
         let file: ContextFile
         do throws(ConfigurationError) {
-            file = try ContextFile(text: String(decoding: bytes[..<count], as: UTF8.self), path: path)
+            file = try ContextFile(text: ConfigurationFile.read(path), path: path)
         } catch {
             throw CommandError(.error, "\(error)")
         }
-        var status = stat()
-        if file.contexts.contains(where: \.hasSecrets), fstat(fileno(stream), &status) == 0, status.st_mode & 0o077 != 0
-        {
+        if file.contexts.contains(where: \.hasSecrets), status.st_mode & 0o077 != 0 {
             var output = Output()
             output.error("Warning: \(path) has passwords, and other users can read it. Run: chmod 600 \(path)")
             output.flush()

@@ -1,5 +1,6 @@
 import FoundationEssentials
 import Moonraft
+import MoonraftText
 
 /// The Secrets of one namespace, from inside a pod. The Job that uses it is repeated after a failure.
 struct KubernetesSecrets {
@@ -32,13 +33,13 @@ struct KubernetesSecrets {
     init(serviceAccount directory: String, _ metadata: Metadata) throws(CommandError) {
         let environment = ProcessInfo.processInfo.environment
         guard let host = environment["KUBERNETES_SERVICE_HOST"], let port = environment["KUBERNETES_SERVICE_PORT"],
-            let token = FileManager.default.contents(atPath: directory + "/token")
+            let token = try? TextFile.read(directory + "/token")
         else { throw .badArguments("this command needs a pod with the token of a service account") }
         let address = host.contains(":") ? "[\(host)]" : host
         server = HTTPExchange(
             try Endpoint(argument: "https://\(address):\(port)"),
             tls: TLSOptions(trustRoots: .file(directory + "/ca.crt")))
-        self.token = "Bearer " + String(decoding: token, as: UTF8.self)
+        self.token = "Bearer " + SettingText.trimmed(token)
         self.metadata = metadata
     }
 

@@ -1,6 +1,7 @@
 // The X25519 keys of age, as `age-keygen` writes them (https://c2sp.org/age).
 
 import CMoonraftCrypto
+import MoonraftText
 
 /// Why a key or a file of age cannot be used. The text never contains a secret.
 package struct AgeError: Error, Equatable, Sendable, CustomStringConvertible {
@@ -50,9 +51,10 @@ package struct AgeIdentity: Sendable {
     /// The keys in the text of an identity file, which has one on each line, and comments.
     package static func all(in text: String) throws(AgeError) -> [AgeIdentity] {
         var identities: [AgeIdentity] = []
-        for (number, line) in text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline).enumerated()
+        let lines = text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
+        for (number, line) in lines.map({ SettingText.trimmed(String($0)) }).enumerated()
         where !line.isEmpty && !line.hasPrefix("#") {
-            guard let identity = AgeIdentity(String(line)) else {
+            guard let identity = AgeIdentity(line) else {
                 throw AgeError("line \(number + 1) is not a secret X25519 key of age")
             }
             identities.append(identity)

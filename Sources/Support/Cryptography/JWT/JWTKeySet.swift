@@ -73,7 +73,8 @@ package final class JWTKeySet: Sendable {
 
     /// JWKS (JSON) or public keys in PEM. Skips the keys that it cannot use (RFC 7517, section 5), because an issuer
     /// publishes one set for all its consumers.
-    package convenience init(file bytes: [UInt8], algorithms: Set<JWTAlgorithm>?) throws(JWTError) {
+    package convenience init(file: [UInt8], algorithms: Set<JWTAlgorithm>?) throws(JWTError) {
+        let bytes = Array(TextFile.withoutMark(file[...]))
         var keys: [Key] = []
         var reasons: [String] = []
         func add(_ read: () throws(JWTError) -> Key) {
@@ -85,12 +86,13 @@ package final class JWTKeySet: Sendable {
         }
         let first = bytes.first { $0 != 0x20 && $0 != 0x09 && $0 != 0x0A && $0 != 0x0D }
         if first == UInt8(ascii: "{") {
+            do { _ = try TextFile.text(bytes) } catch { throw JWTError("\(error)") }
             for item in try Self.items(bytes) { add { () throws(JWTError) in try Self.key(item, algorithms) } }
         } else {
             if let algorithms, algorithms.contains(where: \.isSymmetric) {
                 throw JWTError("public keys in PEM cannot be used with HS algorithms")
             }
-            for block in try Self.blocks(String(decoding: bytes, as: UTF8.self)) {
+            for block in try Self.blocks(String(decoding: try Self.pem(bytes), as: UTF8.self)) {
                 add { () throws(JWTError) in try Self.key(pem: block) }
             }
         }
@@ -101,6 +103,12 @@ package final class JWTKeySet: Sendable {
     }
 
     // MARK: - Reading keys
+
+    static func pem(_ bytes: [UInt8], file: String? = nil) throws(JWTError) -> [UInt8] {
+        do { return try PEMText.cleaned(bytes) } catch {
+            throw JWTError((file.map { "\($0): " } ?? "") + error.message)
+        }
+    }
 
     private static func blocks(_ text: String) throws(JWTError) -> [String] {
         var blocks: [String] = []

@@ -30,13 +30,13 @@ package struct TokenSigner: Sendable {
             signingKey = .secret(secret)
         } else {
             let privateKey = try options.privateKeyFile.map { file throws(JWTError) in
-                guard let key = PrivateKey(pem: try read(file)) else {
+                guard let key = PrivateKey(pem: try JWTKeySet.pem(read(file), file: file)) else {
                     throw JWTError("\(file): not a private key in PEM without a password")
                 }
                 return key
             }
             let publicKey = try options.publicKeyFile.map { file throws(JWTError) in
-                guard let key = PublicKey(pem: try read(file)) else {
+                guard let key = PublicKey(pem: try JWTKeySet.pem(read(file), file: file)) else {
                     throw JWTError("\(file): neither a public key nor a certificate in PEM")
                 }
                 return key

@@ -14,11 +14,13 @@
             inputs.protocols = [applicationProtocol]
             inputs.ciphers = .forAnyServer
             inputs.verifiesPeer = !options.insecureSkipVerify
-            if let roots = options.trustRoots { inputs.authorities = try roots.bytes(ifEmpty: roots.lacksCertificate) }
+            if let roots = options.trustRoots {
+                inputs.authorities = try Self.read(roots, .authorities, ifEmpty: roots.lacksCertificate)
+            }
             if let identity = options.identity {
                 let chain = identity.certificateChain
-                inputs.certificate = try chain.bytes(ifEmpty: chain.lacksCertificate)
-                inputs.key = try identity.privateKey.bytes(ifEmpty: identity.privateKey.lacksKey)
+                inputs.certificate = try Self.read(chain, .certificate, ifEmpty: chain.lacksCertificate)
+                inputs.key = try Self.read(identity.privateKey, .key, ifEmpty: identity.privateKey.lacksKey)
             }
             do throws(TLSContext.Failure) {
                 context = try TLSContext(inputs)
@@ -31,6 +33,17 @@
             var transport = TLSTransport(.client, on: nil) { [context] in context }
             transport.host = host
             return { [transport] in [transport.makeHandler(), RejectionHandler(host: host)] }
+        }
+
+        private static func read(
+            _ source: TLSOptions.Source, _ part: TLSFiles.Part, ifEmpty: ConnectError
+        ) throws(ConnectError) -> [UInt8] {
+            let bytes = try source.bytes(ifEmpty: ifEmpty)
+            do {
+                return try TLSFiles.cleaned(bytes, part, source.name)
+            } catch {
+                throw ConnectError("\(error)", isTLS: true)
+            }
         }
 
         /// The library's own messages name no file.

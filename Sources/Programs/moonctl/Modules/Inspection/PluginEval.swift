@@ -1,6 +1,7 @@
 import ArgumentParser
 import Moonraft
 import MoonraftAdminWire
+import MoonraftText
 
 /// `plugin eval`: runs Lua code on a member.
 struct PluginEval: ClientCommand {
@@ -38,7 +39,7 @@ struct PluginEval: ClientCommand {
     private func source() throws(CommandError) -> String {
         if let code, code != "-" { return code }
         var input = StandardInput()
-        guard let text = String(validating: input.rest(), as: UTF8.self) else {
+        guard let text = try? TextFile.text(input.rest()) else {
             throw CommandError(.error, "the code is not UTF-8 text")
         }
         return text
