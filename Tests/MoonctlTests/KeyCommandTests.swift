@@ -93,7 +93,8 @@ import Testing
     }
 
     @Test func anIncompleteTransactionIsNotSent() throws {
-        try console.expect("txn", input: "\nput a 1\n\n", sends: [], .failed(3, "EOF"))
+        let hint = "The empty line after the failure requests is missing. Each of the three lists ends with one."
+        try console.expect("txn", input: "\nput a 1\n\n", sends: [], .failed(3, "EOF\n\(hint)"))
     }
 
     // MARK: Watches

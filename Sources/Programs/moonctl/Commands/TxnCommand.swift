@@ -1,5 +1,7 @@
 import ArgumentParser
+import Glibc
 import Moonraft
+import MoonraftText
 import MoonraftWire
 
 /// `txn`: reads comparisons, requests for success and requests for failure. An empty line ends each list. Sends all
@@ -15,6 +17,8 @@ struct TxnCommand: ClientCommand {
               moonctl txn < change.txt
             """)
 
+    private static let maxPauseMilliseconds: Int32 = 1000
+
     @Flag(name: .shortAndLong, help: "Input transaction in interactive mode.") var interactive = false
     @OptionGroup(title: "Global options") var global: GlobalFlags
 
@@ -28,11 +32,12 @@ struct TxnCommand: ClientCommand {
         var input = StandardInput()
         var request = Etcdserverpb_TxnRequest()
         prompt("compares:")
-        request.compare = try read(&input, TxnText.compare)
+        request.compare = try read("compares", &input, TxnText.compare)
         prompt("success requests (get, put, del):")
-        request.success = try read(&input, Self.operation)
+        request.success = try read("success requests", &input, Self.operation)
         prompt("failure requests (get, put, del):")
-        request.failure = try read(&input, Self.operation)
+        request.failure = try read("failure requests", &input, Self.operation)
+        try requireEnd(of: &input)
         try session.require(Etcdserverpb_TxnResponse.self)
         let response: Etcdserverpb_TxnResponse = try await session.call(.txn, request)
         try session.print(response)
@@ -40,15 +45,36 @@ struct TxnCommand: ClientCommand {
 
     /// Reads lines up to the next empty one, and parses each one at once.
     private func read<Item>(
-        _ input: inout StandardInput, _ parse: ([UInt8]) throws(CommandError) -> Item
+        _ list: String, _ input: inout StandardInput, _ parse: ([UInt8]) throws(CommandError) -> Item
     ) throws(CommandError) -> [Item] {
         var items: [Item] = []
         while true {
-            guard let line = input.line() else { throw CommandError(.invalidInput, "EOF") }
-            let trimmed = TxnText.trimmed(line)
+            guard let line = input.line() else {
+                throw CommandError(
+                    .invalidInput, "EOF",
+                    hint: "The empty line after the \(list) is missing. Each of the three lists ends with one.")
+            }
+            guard let text = try? TextFile.text(line) else {
+                throw CommandError(
+                    .invalidInput, "a line of the \(list) is not UTF-8 text",
+                    hint: #"Write other bytes as escapes in double quotes, such as "\xff"."#)
+            }
+            let trimmed = TxnText.trimmed(Array(text.utf8))
             if trimmed.isEmpty { return items }
             items.append(try parse(trimmed))
         }
+    }
+
+    /// An empty line too many ends the three lists early, and the requests after it would be lost.
+    private func requireEnd(of input: inout StandardInput) throws(CommandError) {
+        // What a person types next is meant for the shell.
+        guard isatty(STDIN_FILENO) != 1 else { return }
+        let rest = TxnText.trimmed(input.rest(maxPauseMilliseconds: Self.maxPauseMilliseconds))
+        guard !rest.isEmpty else { return }
+        let line = String(decoding: TxnText.trimmed(Array(rest.prefix { $0 != 0x0A })), as: UTF8.self)
+        throw CommandError(
+            .invalidInput, "text after the failure requests: \(line)",
+            hint: "Each empty line ends one of the three lists: compares, success requests and failure requests.")
     }
 
     private struct Operations: ParsableCommand {
@@ -80,6 +106,10 @@ struct TxnCommand: ClientCommand {
         if (put?.write ?? (command as? DelCommand)?.write)?.isUsed == true || put?.fromRevision != nil {
             throw CommandError(
                 .invalidInput, "invalid txn request: it cannot have --dry-run, --if-revision or --from-revision")
+        }
+        if let word = (put?.extra ?? (command as? GetCommand)?.extra)?.first {
+            invalid.hint = "\"\(word)\" is one argument too many. Put a key or value with spaces in quotes."
+            throw invalid
         }
         var operation = Etcdserverpb_RequestOp()
         switch command {

@@ -31,6 +31,12 @@ enum TxnText {
                 .invalidInput,
                 "\(malformed); got \(target)(\(GoText.quote(key))) \(sign) \(GoText.quote(operand))")
         }
+        skipSpace(&rest)
+        guard rest.isEmpty else {
+            throw CommandError(
+                .invalidInput, "\(malformed) (text after the value: \(Self.text(rest)))",
+                hint: "Write each comparison on a line of its own. All of them must be true.")
+        }
         var compare = Etcdserverpb_Compare()
         compare.key = Data(key)
         guard let result = result(sign) else {
