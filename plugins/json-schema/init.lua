@@ -17,26 +17,27 @@ local function show(key)
   return '"' .. key:gsub("[^ -~]", "?") .. '"'
 end
 
--- Returns a function that checks a text in this format, or nil and a message.
+-- Returns a function that checks a text in this format, or nil and a message. The third result is a warning.
 local function compile(text, format)
-  local check, problem = json.schema(text, { decoded = format == "yaml", schemas = references })
-  if not check or format == "json" then return check, problem end
+  local check, problem, warning = json.schema(text, { decoded = format == "yaml", schemas = references })
+  if not check or format == "json" then return check, problem, warning end
   return function(document)
     local value, malformed = yaml.decode(document)
     return malformed and "the document cannot be read as YAML: " .. malformed or check(value)
-  end
+  end, nil, warning
 end
 
--- The check for a schema under a key, or nil and a message. The cache uses the text and not the revision, because a
+-- The results of `compile` for a schema under a key. The cache uses the text and not the revision, because a
 -- schema in a transaction has no revision yet.
 local function compile_stored(text, format)
-  if cache[format][text] then return cache[format][text] end
+  local cached = cache[format][text]
+  if cached then return cached.check, nil, cached.warning end
   if #text > MAX_SCHEMA_BYTES then return nil, ("it has %d bytes, at most %d"):format(#text, MAX_SCHEMA_BYTES) end
-  local check, problem = compile(text, format)
+  local check, problem, warning = compile(text, format)
   if not check then return nil, problem end
   if cached_bytes + #text > MAX_CACHED_BYTES then cache, cached_bytes = { json = {}, yaml = {} }, 0 end
-  cache[format][text], cached_bytes = check, cached_bytes + #text
-  return check
+  cache[format][text], cached_bytes = { check = check, warning = warning }, cached_bytes + #text
+  return check, nil, warning
 end
 
 -- Whether the op runs whenever `other` does: it is in the same branch of a transaction, or in an enclosing one.
@@ -77,8 +78,9 @@ function M.init(conf)
     if rule.key then
       schema_keys[rule.key] = rule.values
     else
-      local check, problem = compile(rule.file:read(), rule.values)
+      local check, problem, warning = compile(rule.file:read(), rule.values)
       if not check then return false, ("rules[%d]: %s: %s"):format(i, rule.file:path(), problem) end
+      if warning then log.warn("a schema may have a mistake", { file = rule.file:path(), reason = warning }) end
       rule.check = check
     end
   end
@@ -95,8 +97,9 @@ function M.admit_validate(req)
     end
   end
   for _, op in ipairs(schema_puts) do
-    local check, problem = compile_stored(op.value, schema_keys[op.key])
+    local check, problem, warning = compile_stored(op.value, schema_keys[op.key])
     if not check then return false, ("invalid schema for %s: %s"):format(show(op.key), problem), INVALID end
+    if warning then req:warn(("schema for %s: %s"):format(show(op.key), warning)) end
   end
   for _, op in ipairs(puts) do
     for _, rule in ipairs(rules) do

@@ -75,3 +75,15 @@ test("large and deep values are checked, and a limit is named", function(t)
   t.allowed(try('{"ids": [18446744073709551614, 18446744073709551615]}'))
   t.denied(try('{"ids": [18446744073709551615, 18446744073709551615]}'), "invalid_argument")
 end)
+
+test("a misspelled keyword gets a warning, and an extension gets none", function(t)
+  local p = bind(t, NUMBER)
+  for name, keyword in pairs{ requried = "required", maxlength = "maxLength", min_items = "minItems", ref = "$ref" } do
+    local schema = ('{"properties": {"a": {"%s": 1}}}'):format(name)
+    t.contains(p:admit_validate(put(KEY, schema)).warnings[1],
+      ("#/properties/a/%s is not a keyword and checks nothing; did you mean %s?"):format(name, keyword))
+  end
+  local d = p:admit_validate(put(KEY, '{"x-type": 1, "example": 1, "id": "a", "properties": {"requried": true}}'))
+  t.allowed(d)
+  t.equal(d.warnings[1], nil)
+end)

@@ -27,7 +27,7 @@ enum LibraryDefinitions {
         [
             .init("schema", "string|table|boolean"),
             .init("options?", "{decoded: boolean?, schemas: table<string, string|table|boolean>?}"),
-        ], ["(fun(document: any): string?)?", "string?"],
+        ], ["(fun(document: any): string?)?", "string?", "string?"],
         "A function that returns how a document violates a JSON Schema, or nil; nil and why if it is no schema.")
 
     static let regexCompile = native(

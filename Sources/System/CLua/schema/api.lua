@@ -22,10 +22,10 @@ local function decode_schema(schema, name)
   return decoded
 end
 
-local function compile_with(schema, others)
+local function compile_with(schema, others, warnings)
   return compile(decode_schema(schema, "the schema"), function(uri)
     if others[uri] ~= nil then return decode_schema(others[uri], "the schema " .. values.shown(uri)) end
-  end)
+  end, warnings)
 end
 
 local function check(method, program, document)
@@ -40,14 +40,17 @@ return function(schema, options)
     if not OPTIONS[name] then error("json.schema has no option " .. tostring(name), 3) end
     if type(value) ~= OPTIONS[name] then error("the option " .. name .. " must be a " .. OPTIONS[name], 3) end
   end
-  local program, problem = catching(compile_with, schema, options.schemas or {})
+  local warnings = {}
+  local program, problem = catching(compile_with, schema, options.schemas or {}, warnings)
   if not program then return nil, problem end
-  -- The type of the argument cannot decide this: a decoded document can be a string that looks like JSON.
-  if options.decoded then
-    return function(value) return check(evaluation.check_value, program, value) end
-  end
-  return function(text)
+  local function check_value(value) return check(evaluation.check_value, program, value) end
+  local function check_text(text)
     if type(text) ~= "string" then error("the check takes JSON text; for values, set the option decoded", 2) end
     return check(evaluation.check_text, program, text)
   end
+  -- The type of the argument cannot decide this: a decoded document can be a string that looks like JSON.
+  local result = options.decoded and check_value or check_text
+  if #warnings == 0 then return result end
+  table.sort(warnings)
+  return result, nil, table.concat(warnings, " ")
 end

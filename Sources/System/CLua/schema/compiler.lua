@@ -21,6 +21,8 @@ local VOCABULARIES = {
 local DRAFT_07_VOCABULARIES = { core = true, applicator = true, validation = true, draft07 = true }
 -- Subschemas and references in a row that apply to the same value.
 local MAX_CHAIN = 128
+-- The different unknown keywords of a schema that are compared with the known ones.
+local MAX_UNKNOWN_KEYWORDS = 32
 
 -- All keywords in the order of evaluation, and the index of each name.
 local KEYWORDS, RANKS = {}, {}
@@ -60,6 +62,30 @@ local function effective_keywords(schema, vocabularies)
   local id = schema["$id"]
   if id then keywords["$id"], keywords["$anchor"] = id:match("^[^#]+"), id:match("#([^/].*)") end
   return keywords
+end
+
+-- Whether the name is the keyword in another case, with separators, or with one letter wrong, missing, added or swapped.
+local function resembles(name, keyword)
+  name, keyword = name:lower():gsub("[-_ ]", ""), keyword:lower()
+  if name == keyword then return true end
+  if #keyword < 4 or math.abs(#name - #keyword) > 1 then return false end
+  local at = 1
+  while name:byte(at) == keyword:byte(at) do at = at + 1 end
+  local swapped = name:sub(at + 1, at + 1) .. name:sub(at, at) .. name:sub(at + 2)
+  local rest, expected = name:sub(at + 1), keyword:sub(at + 1)
+  return rest == expected or name:sub(at) == expected or rest == keyword:sub(at) or swapped == keyword:sub(at)
+end
+
+-- The specification ignores unknown keywords, so a misspelled one would check nothing, and nobody would notice.
+function Compiler:note_unknown(name, location)
+  if name:sub(1, 2) == "x-" or self.unknown[name] or self.unknown_count == MAX_UNKNOWN_KEYWORDS then return end
+  self.unknown[name], self.unknown_count = true, self.unknown_count + 1
+  for _, keyword in ipairs(KEYWORDS) do
+    if resembles(name, keyword.name) then
+      local place = (location .. "/" .. values.escaped(name)):gsub("[^/]+", values.shown)
+      return table.insert(self.warnings, place .. " is not a keyword and checks nothing; did you mean " .. keyword.name .. "?")
+    end
+  end
 end
 
 -- ---- resources ----
@@ -191,6 +217,9 @@ function Compiler:node(schema, location, resource)
     end
     if keywords["$anchor"] then add_anchor(node, "$anchor", keywords["$anchor"]) end
     if keywords["$dynamicAnchor"] then add_anchor(node, "$dynamicAnchor", keywords["$dynamicAnchor"]) end
+    for name in next, schema do
+      if not (RANKS[name] or metaschemas.current.properties[name]) then self:note_unknown(name, location) end
+    end
     self:add_steps(node, keywords)
   end
   return node
@@ -279,10 +308,12 @@ function Compiler:check_loops()
   for _, node in ipairs(self.sources) do visit(node, 0) end
 end
 
--- Returns the program of a decoded schema. `find(uri)` returns another decoded schema, or nil.
-function compile(schema, find)
+-- Returns the program of a decoded schema. `find(uri)` returns another decoded schema, or nil. Adds its
+-- warnings to the list `warnings`.
+function compile(schema, find, warnings)
   local compiler = setmetatable({
     find = find, resources = {}, nodes = {}, list = {}, references = {}, expressions = {}, edges = {}, sources = {},
+    unknown = {}, unknown_count = 0, warnings = warnings or {},
   }, Compiler)
   compiler:add_document(schema, "", VOCABULARIES)
   compiler:link_all()
