@@ -75,7 +75,8 @@ end
 function M.authz(req, id)
   local user = id.user
   local granted = base[user and "named" or "anonymous"]
-  local open = #req == 0 and (open_calls[req.rpc] or req.lease_keys == 0)
+  -- A binding with prefixes sees a snapshot as a read of them.
+  local open = (#req == 0 or req.rpc == "snapshot") and (open_calls[req.rpc] or req.lease_keys == 0)
   if open and (user or granted) then return true end
   local mine = {}
   for _, rule in ipairs(rules) do

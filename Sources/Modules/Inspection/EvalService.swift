@@ -12,6 +12,9 @@ import Synchronization
 
 /// An evaluation may take a second, so it has a thread of its own. Only one runs at a time, which bounds threads and memory.
 final class EvalService: Sendable {
+    private static let denied = RPCStatus(
+        .permissionDenied, "moonraft: an evaluation can read every key, and a plugin denies this caller a snapshot")
+
     private let isBusy = Atomic(false)
 
     func serve(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
@@ -23,8 +26,12 @@ final class EvalService: Sendable {
         if parts.count > 1 { request.trail?.describe(nil, [("source", .array(parts.map { .string($0) }))]) }
         guard let gate = request.path.gate else { throw RPCStatus.noPlugins }
         request.whenReadable(serializable: false) { [self] in
-            gate.refreshIfReloaded()
-            try start(source, beside: gate.plugins.set, for: request)
+            request.path.decide(for: request.call) {
+                request.mayTakeSnapshot
+            } then: { [self] isAllowed in
+                guard isAllowed else { return request.reject(Self.denied) }
+                start(source, beside: gate.plugins.set, for: request)
+            }
         }
     }
 
@@ -39,9 +46,10 @@ final class EvalService: Sendable {
         return parts + [rest]
     }
 
-    private func start(_ source: String, beside set: PluginSet, for request: Request) throws(RPCStatus) {
+    private func start(_ source: String, beside set: PluginSet, for request: Request) {
         guard !isBusy.exchange(true, ordering: .relaxed) else {
-            throw RPCStatus(.failedPrecondition, "moonraft: this member is still busy with another evaluation")
+            return request.reject(
+                RPCStatus(.failedPrecondition, "moonraft: this member is still busy with another evaluation"))
         }
         let loop = request.context.loop
         let respond = LoopContinuation(on: loop) { (result: Result<LuaEvaluation, any Error>) in

@@ -28,6 +28,17 @@ extension Request {
         user?.permissions.isRoot ?? (path.administratorRejection(call, isOnlyAsking: true) == nil)
     }
 
+    /// Whether the `authz` hooks would let this administrator take a snapshot, and so read every key. Call it after a read
+    /// index, within ``RequestPath/decide(for:_:then:)``.
+    package var mayTakeSnapshot: Bool {
+        guard let gate = path.gate, gate.selects(.snapshot) else { return true }
+        let caller = user.map { .known(gate.identity(of: $0, call)) } ?? gate.identity(call)
+        guard let identity = try? gate.resolve(caller, hasReadIndex: true)?.get() else { return false }
+        let chain = gate.dryRunPlugins
+        chain.beginRequest(providerCalls: gate.providerCalls(of: call))
+        return chain.authorize(PluginRequest(rpc: .snapshot), identity).isAllowed
+    }
+
     /// The authenticated user, cut to the length that the cluster stores. The client's own claim is ignored.
     package var author: String {
         var bytes = 0

@@ -1,15 +1,48 @@
 // The requests and records that a binding applies to.
 
+import MoonraftKVCodec
+
+/// What the `match.rpcs` of a binding selects for one hook.
+struct CallSelection {
+    private(set) var calls: RPCSet
+    /// The calls whose operations also select a transaction that contains them.
+    let operations: RPCSet
+
+    init(_ plugin: LoadedPlugin, _ hook: PluginHook) {
+        calls = plugin.hooks.contains(hook) ? plugin.rpcs(hook) : []
+        let guardsReads = hook == .authz && calls.contains(.range)
+        operations = calls.intersection(guardsReads ? RPCSet.writes.union(RPCSet(.range)) : .writes)
+        if guardsReads && !plugin.prefixes.isEmpty { calls.insert(RPCSet(.snapshot)) }
+    }
+
+    /// Whether it selects any request of this call.
+    func mayContain(_ rpc: RPCKind) -> Bool { calls.contains(rpc) || (rpc == .txn && !operations.isEmpty) }
+
+    /// Whether it selects a request on the keys of a plugin, whoever has made it.
+    ///
+    /// - Parameter anyKey: the request may touch keys that no operation names.
+    func contains(_ request: PluginRequest, for plugin: LoadedPlugin, anyKey: Bool = false) -> Bool {
+        if !calls.isDisjoint(with: request.kinds) {
+            return plugin.prefixes.isEmpty || anyKey || request.rpc.reachesEveryKey
+                || request.ops.contains(where: plugin.isBound)
+        }
+        return request.rpc == .txn
+            && request.ops.contains { !operations.isDisjoint(with: $0.kind.call) && plugin.isBound(to: $0) }
+    }
+}
+
 extension LoadedPlugin {
     /// Whether a request is rejected if this plugin cannot write its audit record.
     var needsRecord: Bool { mode == .enforce && failurePolicy(.audit) == .closed }
 
-    /// Whether the binding applies only to certain keys or callers.
-    var looksAtRequests: Bool { !prefixes.isEmpty || match.users != nil || match.roles != nil }
+    /// What a snapshot is to this plugin: a read of each of its prefixes. Empty if it is bound to all keys.
+    var readsOfSnapshot: [PluginOp] {
+        prefixes.map { PluginOp(kind: .range, key: $0, rangeEnd: KeyInterval(prefix: $0).rangeEnd) }
+    }
 
     func wantsAudit(_ stage: AuditRecord.Stage, _ request: PluginRequest, _ identity: PluginIdentity) -> Bool {
         if let stages = match.stages, !stages.contains(stage) { return false }
-        return !auditRPCs.isDisjoint(with: request.kinds) && matches(request.ops, identity)
+        return CallSelection(self, .audit).contains(request, for: self) && matches(identity)
     }
 
     /// Whether the binding applies to an audit record.
@@ -17,7 +50,7 @@ extension LoadedPlugin {
         // A summary replaces records that any binding may have wanted.
         if record.request.rpc == .summary { return true }
         guard match.stages?.contains(record.stage) ?? true || record.ignoresStages else { return false }
-        return !auditRPCs.isDisjoint(with: record.request.kinds) && matches(record.request.ops, record.identity)
+        return CallSelection(self, .audit).contains(record.request, for: self) && matches(record.identity)
     }
 
     /// Like ``wants(_:)``, but false as well if the plugin's rules give the record the level `none`.
@@ -25,15 +58,12 @@ extension LoadedPlugin {
         wants(record) && recordLevels?.contains { $0.choose(record).level != .none } ?? true
     }
 
-    /// Whether the binding applies to these keys and this caller. It does not check the call.
-    ///
-    /// - Parameter anyKey: the request may touch keys that no operation names.
-    func matches(_ ops: [PluginOp], _ identity: PluginIdentity, anyKey: Bool = false) -> Bool {
-        if !prefixes.isEmpty && !anyKey
-            && !ops.contains(where: { op in prefixes.contains { KeyMatch.touches(op.key, op.rangeEnd, $0) } })
-        {
-            return false
-        }
+    fileprivate func isBound(to op: PluginOp) -> Bool {
+        prefixes.isEmpty || prefixes.contains { KeyMatch.touches(op.key, op.rangeEnd, $0) }
+    }
+
+    /// Whether the binding applies to this caller.
+    func matches(_ identity: PluginIdentity) -> Bool {
         guard match.users != nil || match.roles != nil else { return true }
         if let users = match.users, !identity.user.isEmpty, users.contains(identity.user) { return true }
         if let roles = match.roles, identity.roles.contains(where: roles.contains) { return true }

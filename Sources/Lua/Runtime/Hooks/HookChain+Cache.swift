@@ -21,7 +21,8 @@ extension HookChain {
 
     private func firstUncached(_ hook: PluginHook, _ request: PluginRequest, _ identity: PluginIdentity) -> Int? {
         for (index, link) in chain(hook).enumerated() {
-            if !link.shadows.isEmpty { return index }
+            // Each plugin sees other operations in a snapshot.
+            if !link.shadows.isEmpty || request.rpc == .snapshot { return index }
             guard isAsked(link, request, identity, isShown: false) else { continue }
             // A circuit breaker must see each call.
             guard link.vm.hasCacheHit, !link.isOpen else { return index }

@@ -82,7 +82,7 @@ package final class HookChain {
     final class Link {
         let plugin: LoadedPlugin
         let vm: PluginVM
-        let rpcs: RPCSet
+        let selection: CallSelection
         let isOpen: Bool
         /// Used if the hook's failure policy is `open`.
         var breaker = CircuitBreaker()
@@ -94,7 +94,7 @@ package final class HookChain {
             self.vm = vm
             self.shadows = shadows
             // A plugin without the hook is only here because of its shadows.
-            rpcs = plugin.hooks.contains(hook) ? plugin.rpcs(hook) : []
+            selection = CallSelection(plugin, hook)
             isOpen = plugin.failurePolicy(hook) == .open
         }
     }
@@ -186,7 +186,7 @@ package final class HookChain {
     /// ``beginRequest(hasReadIndex:pending:earlier:providerCalls:)``.
     package func track(_ keys: LeaseKeys, endedBy request: PluginRequest) {
         let reader = (chain(.admitMutate) + chain(.admitValidate) + chain(.authz)).first {
-            $0.plugin.mode == .enforce && $0.rpcs.contains(request.rpc)
+            $0.plugin.mode == .enforce && $0.selection.mayContain(request.rpc)
         }
         let auditors = request.isForced ? [] : set.requiredAuditors(unconcernedBy: keys.attached)
         guard let plugin = reader?.plugin ?? auditors.first, let store = scope.storeView else { return }
@@ -333,10 +333,9 @@ package final class HookChain {
             // No client could react to a rejection. It would only leave the derived keys wrong.
             return false
         }
-        return !link.rpcs.isDisjoint(with: isShown ? scope.request.kinds : request.kinds)
-            && (!link.plugin.looksAtRequests
-                || link.plugin.matches(
-                    isShown ? scope.request.ops : request.ops, identity, anyKey: request.touchesUnknownKeys))
+        return link.selection.contains(
+            isShown ? scope.request : request, for: link.plugin, anyKey: request.touchesUnknownKeys)
+            && link.plugin.matches(identity)
     }
 
     /// Returns nil if the chain continues.
@@ -344,6 +343,10 @@ package final class HookChain {
         _ hook: PluginHook, _ link: Link, _ position: Int, _ warnings: inout [String]
     ) -> Decision? {
         scope.clearNotes()
+        if scope.request.rpc == .snapshot {
+            scope.request.ops = link.plugin.readsOfSnapshot
+            scope.showOps()
+        }
         guard let unclaimed = hook == .admitMutate ? unclaimedPrefixes(of: link.plugin) : [] else { return nil }
         if link.isOpen && skipsSwitchedOff(hook, link) { return nil }
         if var replay = resumed.take() {

@@ -39,7 +39,8 @@ package struct HookSurvey {
     package func askEachHook(about request: inout PluginRequest, _ body: (HookVerdict) -> Void) {
         for hook in [PluginHook.admitMutate, .admitValidate] {
             for link in chain.chain(hook).flatMap({ [$0] + $0.shadows })
-            where !link.rpcs.isDisjoint(with: request.kinds) && request.ops.contains(where: link.plugin.covers) {
+            where link.selection.contains(request, for: link.plugin) && request.ops.contains(where: link.plugin.covers)
+            {
                 let verdict = ask(hook, link, request)
                 if verdict.outcome == .allowed(isChanged: true), link.plugin.shadowOf == nil {
                     request.ops = scope.request.ops

@@ -165,7 +165,7 @@ package final class PluginSet: Sendable {
             for plugin in plugins {
                 var own = HookSet()
                 for hook in [PluginHook.authz, .admitMutate, .admitValidate, .audit]
-                where plugin.hooks.contains(hook) && plugin.rpcs(hook).contains(rpc) {
+                where CallSelection(plugin, hook).mayContain(rpc) {
                     own.insert(hook.set)
                 }
                 // An import passes `authz` as a snapshot, and is recorded under its own name.

@@ -22,6 +22,16 @@ package struct PluginOp: Sendable, Equatable {
             }
         }
 
+        /// The call that has such an operation outside a transaction.
+        var call: RPCSet {
+            switch self {
+            case .put, .leaseKey: RPCSet(.put)
+            case .range: RPCSet(.range)
+            case .deleteRange: RPCSet(.deleteRange)
+            case .compare, .watch: []
+            }
+        }
+
         package func hasValue(_ target: Target) -> Bool { self == .put || (self == .compare && target == .value) }
     }
     package enum Target: UInt8, CaseIterable, Sendable {

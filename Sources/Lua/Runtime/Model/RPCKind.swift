@@ -110,6 +110,9 @@ package enum RPCKind: UInt8, CaseIterable, Sendable {
     /// Whether it runs a procedure, a timer or a job.
     package var runsScript: Bool { self == .call || self == .timer || self == .job }
 
+    /// Whether the call can hand out or replace any key, although it names none.
+    var reachesEveryKey: Bool { self == .snapshot || self == .importData || self == .pluginEval }
+
     /// Whether the call always changes state. A transaction does if one of its operations does.
     package var changesState: Bool {
         switch self {
