@@ -246,8 +246,8 @@ import Testing
             #expect(set.selects(.put, key: bytes, rangeEnd: []).isEmpty == !isSelected, "\(key)")
             #expect(bytes.withUnsafeBytes { set.selectsAny(.put, key: $0, rangeEnd: none) } == isSelected, "\(key)")
         }
-        #expect(try plugin("", #"match.prefixes = ["/a", ""]"#).matches([], alice))
-        #expect(try !plugin("", #"match.users = [""]"#).matches([], PluginIdentity()))
+        #expect(try plugin("", #"match.prefixes = ["/a", ""]"#).matches(alice))
+        #expect(try !plugin("", #"match.users = [""]"#).matches(PluginIdentity()))
     }
 
     @Test func aRecordIsRequiredOnlyByAClosedPluginThatIsEnforced() throws {
