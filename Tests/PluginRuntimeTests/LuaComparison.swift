@@ -9,7 +9,7 @@ import Glibc
 
 final class LuaComparison {
     /// Reports the results of every function that the sandbox implements itself. Messages of errors may differ.
-    private static let script = #"""
+    static let script = #"""
         local function probe(s, p, r, i, j)
           local out = {}
           local function show(name, ok, ...)
@@ -60,20 +60,22 @@ final class LuaComparison {
         end
         """#
 
-    private let sandbox = SandboxProbe(script)
+    private let sandbox: SandboxProbe
     private let state = luaL_newstate()
 
-    init() {
+    /// - Parameter script: defines `probe`, which returns an empty string for input beyond a limit of the sandbox.
+    init(script: String = LuaComparison.script, instructions: UInt64 = 50_000) {
+        sandbox = SandboxProbe(script, instructions: instructions)
         luaL_openlibs(state)
-        let isLoaded = luaL_loadstring(state, Self.script + "\nreturn probe") == LUA_OK
+        let isLoaded = luaL_loadstring(state, script + "\nreturn probe") == LUA_OK
         precondition(isLoaded && lua_pcallk(state, 0, 1, 0, 0, nil) == LUA_OK, "the script does not load")
     }
 
     deinit { lua_close(state) }
 
-    /// The results that differ. Nil if the sandbox ran out of budget: plain Lua has none, so it does not get that input.
+    /// The results that differ. Nil if the sandbox reached its budget or a limit: plain Lua has none, so it does not get that input.
     func differences(_ input: SandboxProbe.Input) -> [String]? {
-        guard let ours = sandbox.run(input) else { return nil }
+        guard let ours = sandbox.run(input), !ours.isEmpty else { return nil }
         lua_pushvalue(state, 1)
         for text in input.texts { lua_pushlstring(state, text.map { CChar(bitPattern: $0) }, text.count) }
         for number in input.numbers { lua_pushinteger(state, lua_Integer(number)) }
@@ -99,14 +101,15 @@ final class SandboxProbe {
     }
 
     private static let natives = HostFunction.allCases.map(\.definition).filter(\.isNative).map { ($0.module, $0.name) }
-    private static let budget = moonraft_budget(instructions: 50_000, nanoseconds: 60_000_000_000)
 
+    private let budget: moonraft_budget
     private let source: [UInt8]
     private var vm: OpaquePointer?
     private var input = Input(texts: [])
     private var result: [UInt8] = []
 
-    init(_ script: String) {
+    init(_ script: String, instructions: UInt64 = 50_000) {
+        budget = moonraft_budget(instructions: instructions, nanoseconds: 60_000_000_000)
         source = Array((script + "\nreturn { health = function() report(probe(input())) end }").utf8)
         load()
     }
@@ -116,7 +119,7 @@ final class SandboxProbe {
     /// The string that `probe` returns, or nil if it ran out of budget. An error in the script stops the process.
     func run(_ input: Input) -> [UInt8]? {
         self.input = input
-        let status = moonraft_vm_call(vm, PluginHook.health.rawValue, nil, 0, 0, nil, 0, Self.budget)
+        let status = moonraft_vm_call(vm, PluginHook.health.rawValue, nil, 0, 0, nil, 0, budget)
         if status == MOONRAFT_OK { return result }
         precondition(status != MOONRAFT_LUA_ERROR, failure)
         // A node does not use such a VM again either.
@@ -152,7 +155,7 @@ final class SandboxProbe {
             vm = moonraft_vm_create(&options)
         }
         for name in functions.flatMap({ [$0.module, $0.name] }) { free(UnsafeMutablePointer(mutating: name)) }
-        precondition(moonraft_vm_load(vm, "=probe", source, source.count, 0, Self.budget) == MOONRAFT_OK, failure)
+        precondition(moonraft_vm_load(vm, "=probe", source, source.count, 0, budget) == MOONRAFT_OK, failure)
     }
 
     private func call(_ id: Int32, _ arguments: UnsafePointer<moonraft_value>?) {

@@ -354,6 +354,12 @@ int text_prefix_of(lua_State *L);
 int base_open(lua_State *L);
 int string_open(lua_State *L);
 int table_open(lua_State *L);
+// Copies Lua's own function `name` from the table at `from` to the one at `to`. A wrapper gets it as its upvalue.
+void wrap_stock(lua_State *L, int from, int to, const char *name, lua_CFunction wrapper);
+// Runs that upvalue, which has none of its own. Without a call between, its errors name the line of the script.
+static inline int call_stock(lua_State *L) { return lua_tocfunction(L, lua_upvalueindex(1))(L); }
+// A wrapper that first charges for the length of the string arguments.
+int call_charged(lua_State *L);
 
 // bundled.c
 typedef struct {
@@ -398,5 +404,7 @@ int vm_register_test(lua_State *L);
 int vm_set_up(lua_State *L);
 // Replaces the table on top of the stack with an empty one that reads from it and cannot be written.
 void vm_freeze(lua_State *L);
+// If the value at the positive `index` is such a read-only table, replaces it with its contents, and returns 1.
+int vm_thaw(lua_State *L, int index);
 
 #endif

@@ -41,18 +41,6 @@ static int base_print(lua_State *L) {
     return 0;
 }
 
-static int base_tonumber(lua_State *L) {
-    size_t count;
-    if (lua_type(L, 1) == LUA_TSTRING && (lua_tolstring(L, 1, &count), count > 256)) {
-        luaL_pushfail(L);
-        return 1;
-    }
-    lua_pushvalue(L, lua_upvalueindex(1));
-    lua_insert(L, 1);
-    lua_call(L, lua_gettop(L) - 1, 1);
-    return 1;
-}
-
 // ---- os ----
 
 static double host_now(lua_State *L) {
@@ -66,26 +54,19 @@ static int os_time(lua_State *L) {
         lua_pushinteger(L, (lua_Integer)host_now(L));
         return 1;
     }
-    lua_pushvalue(L, lua_upvalueindex(1));
-    lua_pushvalue(L, 1);
-    lua_call(L, 1, 1);
-    return 1;
+    return call_stock(L);
 }
 
 static int os_date(lua_State *L) {
     size_t count;
-    const char *format = luaL_optlstring(L, 1, "%c", &count);
-    if (count > 256) return luaL_error(L, "the format is longer than 256 bytes");
+    luaL_optlstring(L, 1, "%c", &count);
     vm_charge(L, count * 4);
     lua_settop(L, 2);
-    lua_pushvalue(L, lua_upvalueindex(1));
-    lua_pushlstring(L, format, count);
-    if (lua_isnil(L, 2))
+    if (lua_isnil(L, 2)) {
         lua_pushinteger(L, (lua_Integer)host_now(L));
-    else
-        lua_pushvalue(L, 2);
-    lua_call(L, 2, 1);
-    return 1;
+        lua_replace(L, 2);
+    }
+    return call_stock(L);
 }
 
 int base_open(lua_State *L) {
@@ -101,7 +82,7 @@ int base_open(lua_State *L) {
         lua_setfield(L, globals, kept[i]);
     }
     lua_getfield(L, -1, "tonumber");
-    lua_pushcclosure(L, base_tonumber, 1);
+    lua_pushcclosure(L, call_charged, 1);
     lua_setfield(L, globals, "tonumber");
     lua_settop(L, globals);
     lua_pushliteral(L, "Lua 5.4");

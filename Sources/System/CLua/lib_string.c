@@ -14,6 +14,7 @@ static void check_subject(lua_State *L, size_t count) {
 
 static void check_matcher(lua_State *L, const matcher *m) {
     if (m->vm->violation) vm_raise_violation(L);
+    if (m->missing_capture >= 0) luaL_error(L, "invalid capture index %%%d", m->missing_capture);
     if (m->message) luaL_error(L, "%s", m->message);
 }
 
@@ -286,7 +287,7 @@ static int string_rep(lua_State *L) {
         lua_pushliteral(L, "");
         return 1;
     }
-    if (times > MAX_STRING || unit > MAX_STRING || (size_t)times * unit - gap_count > MAX_STRING)
+    if ((lua_Unsigned)times > (MAX_STRING + gap_count) / unit)
         return luaL_error(L, "the result is larger than 1 MiB");
     size_t total = (size_t)times * unit - gap_count;
     vm_charge(L, total / 64 + 1);
@@ -322,51 +323,64 @@ static int string_byte(lua_State *L) {
     return (int)results;
 }
 
-// Upvalue: Lua's own function. Charges for the length of the string arguments, then calls it.
-static int charged(lua_State *L) {
+int call_charged(lua_State *L) {
     int count = lua_gettop(L);
     uint64_t units = 1;
-    for (int i = 1; i <= count; i++) {
-        if (lua_type(L, i) != LUA_TSTRING) continue;
-        size_t length;
-        lua_tolstring(L, i, &length);
-        units += length / 16;
-    }
+    for (int i = 1; i <= count; i++)
+        if (lua_type(L, i) == LUA_TSTRING) units += lua_rawlen(L, i) / 16;
     vm_charge(L, units);
-    // It has no upvalues of its own. Without a call between, its errors name the line of the script.
-    return lua_tocfunction(L, lua_upvalueindex(1))(L);
+    return call_stock(L);
 }
 
-// A conversion can turn a few bytes of the format into some 400 bytes, so the length of the format is limited.
+// Converting a number costs more than copying its text.
 static int string_format(lua_State *L) {
+    vm_charge(L, (uint64_t)lua_gettop(L) * 3);
+    return call_charged(L);
+}
+
+// The next functions read only a part of their string, and scripts call them again and again to walk through it. They are
+// charged for that part.
+
+static int string_unpack(lua_State *L) {
     size_t count;
     luaL_checklstring(L, 1, &count);
-    if (count > 4096) return luaL_error(L, "the format is longer than 4096 bytes");
-    vm_charge(L, count);
-    return charged(L);
+    vm_charge(L, 1 + count / 16);
+    luaL_checklstring(L, 2, &count);
+    size_t start = start_position(luaL_optinteger(L, 3, 1), count);
+    int results = call_stock(L);
+    vm_charge(L, ((size_t)lua_tointeger(L, -1) - start) / 16);
+    return results;
 }
 
-// The utf8 functions push or visit one element for each character.
-static int utf8_bounded(lua_State *L) {
-    size_t count;
-    if (lua_type(L, 1) == LUA_TSTRING && (lua_tolstring(L, 1, &count), count > 64 << 10))
-        return luaL_error(L, "utf8 functions take at most 64 KiB");
-    return charged(L);
-}
-
-static int utf8_codepoint(lua_State *L) {
+// The number of bytes from the position in the second argument to the one in the third, within the string.
+static size_t span(lua_State *L, int reaches_end) {
     size_t count;
     luaL_checklstring(L, 1, &count);
     lua_Integer from = luaL_optinteger(L, 2, 1);
-    lua_Integer to = luaL_optinteger(L, 3, from);
-    if (from < 0) from += (lua_Integer)count + 1;
-    if (to < 0) to += (lua_Integer)count + 1;
-    if (to >= from && (lua_Unsigned)to - (lua_Unsigned)from >= MAX_RESULTS)
-        return luaL_error(L, "more than %d results", MAX_RESULTS);
-    return utf8_bounded(L);
+    size_t start = start_position(from, count), end = start_position(luaL_optinteger(L, 3, reaches_end ? -1 : from), count);
+    return start < end && end <= count ? end - start : 0;
 }
 
-static void wrap(lua_State *L, int from, int to, const char *name, lua_CFunction wrapper) {
+static int utf8_len(lua_State *L) {
+    vm_charge(L, 1 + span(L, 1) / 16);
+    return call_stock(L);
+}
+
+static int utf8_codepoint(lua_State *L) {
+    vm_charge(L, 1 + span(L, 0) / 4);
+    return call_stock(L);
+}
+
+static int utf8_offset(lua_State *L) {
+    size_t count;
+    luaL_checklstring(L, 1, &count);
+    lua_Integer steps = luaL_checkinteger(L, 2);
+    lua_Unsigned distance = steps < 0 ? 0 - (lua_Unsigned)steps : (lua_Unsigned)steps;
+    vm_charge(L, 1 + (distance < count ? distance : count) / 16);
+    return call_stock(L);
+}
+
+void wrap_stock(lua_State *L, int from, int to, const char *name, lua_CFunction wrapper) {
     lua_getfield(L, from, name);
     if (wrapper) lua_pushcclosure(L, wrapper, 1);
     lua_setfield(L, to, name);
@@ -379,16 +393,16 @@ int string_open(lua_State *L) {
     int own = lua_gettop(L);
     luaopen_string(L);
     int stock = lua_gettop(L);
-    wrap(L, stock, own, "char", NULL);
-    wrap(L, stock, own, "len", NULL);
-    wrap(L, stock, own, "sub", NULL);
-    wrap(L, stock, own, "packsize", NULL);
-    wrap(L, stock, own, "lower", charged);
-    wrap(L, stock, own, "upper", charged);
-    wrap(L, stock, own, "reverse", charged);
-    wrap(L, stock, own, "pack", charged);
-    wrap(L, stock, own, "unpack", charged);
-    wrap(L, stock, own, "format", string_format);
+    wrap_stock(L, stock, own, "char", NULL);
+    wrap_stock(L, stock, own, "len", NULL);
+    wrap_stock(L, stock, own, "sub", NULL);
+    wrap_stock(L, stock, own, "packsize", call_charged);
+    wrap_stock(L, stock, own, "lower", call_charged);
+    wrap_stock(L, stock, own, "upper", call_charged);
+    wrap_stock(L, stock, own, "reverse", call_charged);
+    wrap_stock(L, stock, own, "pack", call_charged);
+    wrap_stock(L, stock, own, "unpack", string_unpack);
+    wrap_stock(L, stock, own, "format", string_format);
     lua_settop(L, own);
     static const luaL_Reg functions[] = {
         {"find", string_find}, {"match", string_match}, {"gmatch", string_gmatch}, {"gsub", string_gsub},
@@ -400,12 +414,12 @@ int string_open(lua_State *L) {
     int utf8 = lua_gettop(L);
     luaopen_utf8(L);
     stock = lua_gettop(L);
-    wrap(L, stock, utf8, "char", NULL);
-    wrap(L, stock, utf8, "charpattern", NULL);
-    wrap(L, stock, utf8, "codes", utf8_bounded);
-    wrap(L, stock, utf8, "len", utf8_bounded);
-    wrap(L, stock, utf8, "offset", utf8_bounded);
-    wrap(L, stock, utf8, "codepoint", utf8_codepoint);
+    wrap_stock(L, stock, utf8, "char", NULL);
+    wrap_stock(L, stock, utf8, "charpattern", NULL);
+    wrap_stock(L, stock, utf8, "codes", call_charged);
+    wrap_stock(L, stock, utf8, "len", utf8_len);
+    wrap_stock(L, stock, utf8, "offset", utf8_offset);
+    wrap_stock(L, stock, utf8, "codepoint", utf8_codepoint);
     lua_settop(L, utf8);
     lua_setfield(L, globals, "utf8");
     return 1;

@@ -9,7 +9,8 @@
 #include <string.h>
 
 enum {
-    MAX_MATCH_DEPTH = 180,
+    // As in Lua.
+    MAX_MATCH_DEPTH = 200,
     STEPS_PER_UNIT = 16,
     STEPS_PER_CHARGE = 4096,
 };
@@ -20,6 +21,7 @@ void matcher_start(matcher *m, moonraft_vm *vm, const char *s, size_t s_count, c
     m->subject_end = s + s_count;
     m->pattern_end = p_end;
     m->vm = vm;
+    m->missing_capture = -1;
 }
 
 static int fail(matcher *m, const char *message) {
@@ -148,9 +150,9 @@ static const char *balanced(matcher *m, const char *s, const char *p) {
     return NULL;
 }
 
-// An item followed by '*' or '+': tries as many repetitions as possible, then fewer.
+// An item that matches at s, followed by '*' or '+': tries as many repetitions as possible, then fewer.
 static const char *greedy(matcher *m, const char *s, const char *p, const char *end, size_t least) {
-    size_t count = 0;
+    size_t count = 1;
     while (item_matches(m, s + count, p, end)) {
         count++;
         if (!step(m)) return NULL;
@@ -204,6 +206,7 @@ static const char *close_capture(matcher *m, const char *s, const char *p) {
 static const char *back_reference(matcher *m, const char *s, int digit) {
     int i = digit - '1';
     if (i < 0 || i >= m->level || m->capture[i].length == CAPTURE_OPEN) {
+        m->missing_capture = digit - '0';
         fail(m, "invalid capture index in pattern");
         return NULL;
     }
@@ -258,19 +261,22 @@ static const char *match_here(matcher *m, const char *s, const char *p) {
         const char *end = item_end(m, p);
         if (!end) return NULL;
         char quantifier = end < m->pattern_end ? *end : 0;
+        if (!item_matches(m, s, p, end)) {
+            if (quantifier != '*' && quantifier != '-' && quantifier != '?') return NULL;
+            p = end + 1;
+            continue;
+        }
         switch (quantifier) {
         case '*': return greedy(m, s, p, end, 0);
         case '+': return greedy(m, s, p, end, 1);
         case '-': return lazy(m, s, p, end);
-        case '?':
-            if (item_matches(m, s, p, end)) {
-                const char *result = match(m, s + 1, end + 1);
-                if (result || stopped(m)) return result;
-            }
+        case '?': {
+            const char *result = match(m, s + 1, end + 1);
+            if (result || stopped(m)) return result;
             p = end + 1;
             continue;
+        }
         default:
-            if (!item_matches(m, s, p, end)) return NULL;
             s++;
             p = end;
         }
@@ -280,7 +286,7 @@ static const char *match_here(matcher *m, const char *s, const char *p) {
 
 static const char *match(matcher *m, const char *s, const char *p) {
     if (m->depth >= MAX_MATCH_DEPTH) {
-        fail(m, "the pattern is too complex");
+        fail(m, "pattern too complex");
         return NULL;
     }
     m->depth++;

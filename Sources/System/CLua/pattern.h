@@ -15,6 +15,8 @@ typedef struct {
     uint64_t steps;
     uint64_t steps_left;
     const char *message;
+    // The digit of a reference to a capture that does not exist, or -1.
+    int missing_capture;
     int depth;
     int level;
     struct {

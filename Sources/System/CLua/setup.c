@@ -9,9 +9,27 @@ static int frozen_write(lua_State *L) {
     return luaL_error(L, "globals and libraries are read-only");
 }
 
+int vm_thaw(lua_State *L, int index) {
+    if (luaL_getmetafield(L, index, "__newindex") == LUA_TNIL) return 0;
+    int is_frozen = lua_tocfunction(L, -1) == frozen_write;
+    lua_pop(L, 1);
+    if (!is_frozen) return 0;
+    luaL_getmetafield(L, index, "__index");
+    lua_replace(L, index);
+    return 1;
+}
+
+static int frozen_pairs(lua_State *L) {
+    lua_pushcfunction(L, pending_next);
+    lua_pushvalue(L, 1);
+    return 2;
+}
+
 void vm_freeze(lua_State *L) {
     lua_createtable(L, 0, 0);
-    lua_createtable(L, 0, 3);
+    lua_createtable(L, 0, 4);
+    lua_pushcfunction(L, frozen_pairs);
+    lua_setfield(L, -2, "__pairs");
     lua_pushvalue(L, -3);
     lua_setfield(L, -2, "__index");
     lua_pushcfunction(L, frozen_write);
@@ -211,20 +229,24 @@ int vm_set_up(lua_State *L) {
     lua_rawseti(L, LUA_REGISTRYINDEX, LUA_RIDX_GLOBALS);
     // As in Lua, the standard libraries are modules that are loaded already.
     static const char *const standard[] = {"_G", "math", "os", "string", "table", "utf8"};
+    // Lua's own table of modules gives a function its name in an error message. No script can reach it.
+    lua_newtable(L);
     lua_newtable(L);
     for (size_t i = 0; i < sizeof standard / sizeof *standard; i++) {
         lua_getfield(L, 1, standard[i]);
-        lua_setfield(L, -2, standard[i]);
+        lua_pushvalue(L, -1);
+        lua_setfield(L, -3, standard[i]);
+        vm_thaw(L, lua_gettop(L));
+        lua_setfield(L, -3, standard[i]);
     }
     lua_rawsetp(L, LUA_REGISTRYINDEX, &key_loaded);
+    lua_setfield(L, LUA_REGISTRYINDEX, LUA_LOADED_TABLE);
     lua_newtable(L);
     lua_rawsetp(L, LUA_REGISTRYINDEX, &key_tests);
     lua_newtable(L);
     lua_rawsetp(L, LUA_REGISTRYINDEX, &key_functions);
     lua_newtable(L);
     lua_rawsetp(L, LUA_REGISTRYINDEX, &key_ops);
-    lua_pushnil(L);
-    lua_setfield(L, LUA_REGISTRYINDEX, LUA_LOADED_TABLE);
 
     // The trampoline of hook calls has the hooks and objects as upvalues, so a call needs no lookups.
     lua_settop(L, 0);
