@@ -53,6 +53,15 @@ import Testing
         #expect(try files() == expected)
     }
 
+    @Test func withoutALimitEveryOldFileStays() throws {
+        let sink = try open {
+            $0.maxBytes = 2
+            $0.maxFiles = 0
+        }
+        for line in 0..<20 { try write("\(line)", to: sink, now: Double(line + 1)) }
+        #expect(try files().count == 20)
+    }
+
     @Test func rotationsAtTheSameTimeOverwriteNothing() throws {
         let sink = try open { $0.maxBytes = 2 }
         for line in ["a", "b", "c", "d"] { try write(line, to: sink, now: 1) }

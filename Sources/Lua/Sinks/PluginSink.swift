@@ -15,7 +15,7 @@ package struct SinkOptions: Sendable {
     package var maxBytes = 64 << 20
     /// Seconds after which a file is rotated; 0: never.
     package var maxAge = 0.0
-    /// Old files that are kept.
+    /// Old files that are kept; 0: all.
     package var maxFiles = 10
     /// With nil for both, a new file is private, and an existing one stays as it is.
     package var mode: UInt32?

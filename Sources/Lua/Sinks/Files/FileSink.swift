@@ -292,6 +292,7 @@ package final class FileSink: PluginSink {
         size = 0
         begun = 0
         try openFile()
+        guard options.maxFiles > 0 else { return }
         let old = RotatedFiles.names(of: path)
         for name in old.prefix(max(0, old.count - options.maxFiles)) { unlink("\(directory)/\(name)") }
     }
