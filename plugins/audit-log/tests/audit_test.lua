@@ -103,6 +103,70 @@ test("denied requests can be told apart", function(t)
   t.equal(records(p)[1].code, 7)
 end)
 
+local function transaction(...) return { stage = "completed", rpc = "txn", user = "eve", ops = { ... } } end
+local PUT = { kind = "put", path = "success.0.failure.0", key = "/a/x", value = "secret-value" }
+local DELETE = { kind = "delete_range", path = "success.1", key = "/a/y" }
+local DENIED = { allowed = false, code = 3 }
+
+test("a rule for puts or deletes selects them in a transaction, and nothing else there", function(t)
+  local p = log_of(t, { level = "none", rules = { { level = "keys", rpcs = { "delete_range" } } } })
+  t.equal(level(p, transaction(PUT)), "none")
+  p:audit(transaction(PUT, DELETE))
+  t.equal(records(p)[1].ops, { DELETE })
+  p = log_of(t, { level = "full", rules = { { level = "keys", rpcs = { "put" }, prefixes = { "/a/" } } } })
+  t.equal(level(p, transaction(PUT)), "keys")
+  t.equal(level(p, transaction{ kind = "put", key = "/b", value = "1" }), "full")
+end)
+
+test("a rule that silences puts does not silence transactions", function(t)
+  for _, prefixes in ipairs{ false, { "/a/" } } do
+    local p = log_of(t, { rules = { { level = "none", rpcs = { "put", "delete_range" }, prefixes = prefixes or nil } } })
+    t.equal(level(p, put("/a/x")), "none")
+    t.equal(level(p, transaction(PUT, DELETE)), "keys")
+    t.equal(#records(p)[1].ops, 2)
+  end
+end)
+
+test("a rule for a prefix records a snapshot, and cannot silence it", function(t)
+  local snapshot = { stage = "completed", rpc = "snapshot", user = "eve" }
+  local bound = { match = { prefixes = { "/a/" } } }
+  t.equal(level(log_of(t, { level = "none", rules = { { level = "keys", prefixes = { "/a/" } } } }), snapshot), "metadata")
+  t.equal(level(log_of(t, { rules = { { level = "none", prefixes = { "/a/" } } } }, bound), snapshot), "metadata")
+end)
+
+test("a later rule for a prefix hides its values and keys in denied requests", function(t)
+  local p = log_of(t, { rules = {
+    { level = "full", denied = true }, { level = "full", prefixes = { "/secrets/public/" } },
+    { level = "keys+hash", prefixes = { "/secrets/" }, roles = { "operator" } }, { level = "metadata", prefixes = { "/names/" } },
+    { level = "none", prefixes = { "/quiet/" } }, { level = "none", prefixes = { "/noise/" }, denied = false },
+    { level = "none", prefixes = { "/beat/" }, users = { "agent" } }, { level = "none", prefixes = { "/read/" }, rpcs = { "range" } },
+  } })
+  local expected = {
+    ["/a"] = "full", ["/secrets/a"] = "keys+hash", ["/secrets/public/a"] = "full", ["/names/a"] = "metadata",
+    ["/quiet/a"] = "metadata", ["/noise/a"] = "full", ["/beat/a"] = "full", ["/read/a"] = "full",
+  }
+  for key, wanted in pairs(expected) do t.equal(level(p, put(key, DENIED)), wanted, key) end
+  local compare = { kind = "compare", key = "/a", range_end = "/z", target = "value", result = "=", value = "guess" }
+  t.equal(level(p, { stage = "completed", rpc = "txn", allowed = false, ops = { compare } }), "keys")
+end)
+
+test("messages show no key or value that the rules hide", function(t)
+  local p = log_of(t, { key_hash = { "/person/" }, rules = {
+    { level = "full", denied = true }, { level = "keys", prefixes = { "/secrets/" } }, { level = "metadata", prefixes = { "/names/" } },
+  } })
+  local function shown(key, message)
+    p:audit(put(key, { allowed = false, code = 3, message = message, value = '{"pin":"hunter2"}' }))
+    local all = records(p)
+    return all[#all].message
+  end
+  t.equal(shown("/person/4711", '"/person/4711" is too long'), '"<key>" is too long')
+  t.equal(shown("/names/ann marie", "ann marie is taken"), "<key> is taken")
+  t.equal(shown("/orders/1", "/orders/1: /person/4711 and /names/bob are missing"), "/orders/1: <key> and <key> are missing")
+  t.equal(shown("/secrets/a", "/secrets/a: hunter2 is too short"), "/secrets/a: <value> is too short")
+  t.equal(shown("/open/a", "/open/a: hunter2 is too short"), "/open/a: hunter2 is too short")
+  t.equal(shown("/person/denied", "etcdserver: permission denied"), "etcdserver: permission denied")
+end)
+
 test("a write cannot hide behind a quiet prefix", function(t)
   local p = log_of(t, { level = "keys", rules = {
     { level = "none", prefixes = { "/noise/" } }, { level = "full", prefixes = { "/pay/" } },

@@ -3,7 +3,7 @@
 ///
 /// The first rule that matches an operation sets its level. So a client cannot hide a write in a transaction with other
 /// operations, or in a range that begins under a prefix with a low level and ends elsewhere. And one operation's level
-/// never exposes the value of another.
+/// never exposes the value of another. In a denied request, later rules for a prefix can still hide its keys and values.
 package struct AuditLevels: Sendable {
     package typealias Level = AuditJSONOptions.Level
 
@@ -22,14 +22,22 @@ package struct AuditLevels: Sendable {
             rpcs == .all && prefixes == nil && users == nil && roles == nil && isDenied == nil
         }
 
-        fileprivate func matches(_ record: AuditRecord) -> Bool {
+        /// How it selects the operations of a request; nil if it selects none.
+        fileprivate func selection(in record: AuditRecord) -> Selection? {
+            guard isDenied != record.isAllowed else { return nil }
             // A rule that keeps the values of writes out of the files must do the same for their dry runs.
             var kinds = record.request.kinds.union(record.request.triedKinds)
             if record.request.rpc == .leaseRevoke && !record.request.ops.isEmpty {
                 kinds = kinds.union(RPCSet(.deleteRange))
             }
-            guard !rpcs.isDisjoint(with: kinds), isDenied != record.isAllowed else { return false }
-            let identity = record.identity
+            if !rpcs.isDisjoint(with: kinds) { return Selection(level: level, prefixes: prefixes, operations: nil) }
+            // Otherwise a rule that silences a call would also silence the transactions that contain its operation.
+            let operations = rpcs.intersection(.writes)
+            guard level != .none, !operations.isEmpty, kinds.contains(.txn) else { return nil }
+            return Selection(level: level, prefixes: prefixes, operations: operations)
+        }
+
+        fileprivate func matches(_ identity: PluginIdentity) -> Bool {
             guard users != nil || roles != nil else { return true }
             if let users, users.contains(identity.user) || (!identity.user.isEmpty && users.contains("*")) {
                 return true
@@ -38,12 +46,27 @@ package struct AuditLevels: Sendable {
         }
     }
 
+    /// A rule as it applies to one record.
+    fileprivate struct Selection {
+        var level: Level
+        let prefixes: [[UInt8]]?
+        /// The calls whose operations it selects in a transaction; nil for all operations.
+        let operations: RPCSet?
+
+        func selectsKind(of op: PluginOp) -> Bool { operations?.isDisjoint(with: op.kind.call) != true }
+    }
+
     /// The level of a record.
     package struct Choice: Sendable, Equatable {
         /// The highest level of its operations.
         package var level: Level
         /// The level of each operation; empty if all have the same.
         package var each: [Level] = []
+        /// Prefixes whose keys, and whose values, the rules keep out of the record's messages.
+        var hiddenKeys: [[UInt8]] = []
+        var hiddenValues: [[UInt8]] = []
+
+        subscript(operation: Int) -> Level { each.isEmpty ? level : each[operation] }
     }
 
     private let standard: Level
@@ -61,33 +84,74 @@ package struct AuditLevels: Sendable {
     }
 
     package func choose(_ record: AuditRecord) -> Choice {
-        // Rules with prefixes that come before the first one without.
-        var narrow: [Rule] = []
+        // Rules for some operations that come before the first one for all.
+        var narrow: [Selection] = []
         var rest = standard
-        for rule in rules where rule.matches(record) {
-            if rule.prefixes == nil {
+        for rule in rules {
+            guard let selection = rule.selection(in: record), rule.matches(record.identity) else { continue }
+            if selection.prefixes == nil && selection.operations == nil {
                 rest = rule.level
                 break
             }
-            narrow.append(rule)
+            narrow.append(selection)
         }
         let ops = record.request.ops
-        if narrow.isEmpty || ops.isEmpty { return Choice(level: rest) }
-        let levels = ops.map { Self.level(of: $0, narrow, rest) }
+        if record.request.rpc.reachesEveryKey { return Choice(level: narrow.map(\.level).reduce(rest, max)) }
+        let prefixRules = record.isAllowed && !record.hasTexts ? [] : prefixRules(for: record)
+        if ops.isEmpty || (narrow.isEmpty && prefixRules.isEmpty) { return Choice(level: rest) }
+        let levels = ops.map { op in
+            let level = Self.level(of: op, narrow, rest)
+            return record.isAllowed ? level : min(level, Self.limit(ofDenied: op, prefixRules))
+        }
         let highest = levels.max() ?? rest
-        return Choice(level: highest, each: levels.contains { $0 != highest } ? levels : [])
+        func prefixes(below level: Level) -> [[UInt8]] {
+            prefixRules.filter { $0.level < level }.flatMap { $0.prefixes ?? [] }
+        }
+        return Choice(
+            level: highest, each: levels.contains { $0 != highest } ? levels : [],
+            hiddenKeys: prefixes(below: .keys), hiddenValues: prefixes(below: .full))
+    }
+
+    /// All rules for prefixes that apply to a record, also those after the first match.
+    private func prefixRules(for record: AuditRecord) -> [Selection] {
+        rules.compactMap { rule in
+            guard rule.prefixes != nil, var selection = rule.selection(in: record) else { return nil }
+            if rule.matches(record.identity) { return selection }
+            // Callers are often denied because they lack the name or the role of the rule. Their values are just as secret.
+            guard !record.isAllowed, rule.level != .none, rule.level != .full else { return nil }
+            selection.level = max(rule.level, .keys)
+            return selection
+        }
+    }
+
+    /// The most that a record may say about a denied operation. The strictest rule wins, unless an earlier one has made an
+    /// exception for a longer prefix. No rule removes the record itself.
+    private static func limit(ofDenied op: PluginOp, _ rules: [Selection]) -> Level {
+        var limit = Level.full
+        var longest = 0
+        for rule in rules where rule.selectsKind(of: op) {
+            for prefix in rule.prefixes ?? [] where prefix.count >= longest {
+                if KeyMatch.within(op.key, op.rangeEnd, prefix) {
+                    limit = min(limit, max(rule.level, .metadata))
+                    longest = prefix.count
+                } else if KeyMatch.touches(op.key, op.rangeEnd, prefix) {
+                    limit = min(limit, max(rule.level, .keys))
+                }
+            }
+        }
+        return limit
     }
 
     /// If an operation touches keys of several levels, its keys get the highest. Its value gets the lowest.
-    private static func level(of op: PluginOp, _ rules: [Rule], _ rest: Level) -> Level {
+    private static func level(of op: PluginOp, _ rules: [Selection], _ rest: Level) -> Level {
         var most = Level.none
         var least = Level.full
         func add(_ level: Level) {
             most = max(most, level)
             least = min(least, level)
         }
-        for rule in rules {
-            let prefixes = rule.prefixes ?? []
+        for rule in rules where rule.selectsKind(of: op) {
+            let prefixes = rule.prefixes ?? [[]]
             if prefixes.contains(where: { KeyMatch.within(op.key, op.rangeEnd, $0) }) {
                 add(rule.level)
                 return most <= .keys ? most : max(least, .keys)

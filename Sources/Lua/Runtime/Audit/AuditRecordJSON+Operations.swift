@@ -12,7 +12,7 @@ extension AuditRecordJSON {
     /// - Returns: false if a shorter form must be tried.
     package func add(_ ops: [PluginOp], _ choice: AuditLevels.Choice, before end: Int) -> Bool {
         if ops.isEmpty { return true }
-        func level(_ i: Int) -> AuditJSONOptions.Level { choice.each.isEmpty ? choice.level : choice.each[i] }
+        func level(_ i: Int) -> AuditJSONOptions.Level { choice[i] }
         let mayOmit = form >= .short
         var omitted: (all: Int64, writes: Int64) = (0, 0)
 
@@ -54,7 +54,7 @@ extension AuditRecordJSON {
         var others: [PluginOp] = []
         var levels: [AuditJSONOptions.Level] = []
         for (i, op) in ops.enumerated() {
-            let level = choice.each.isEmpty ? choice.level : choice.each[i]
+            let level = choice[i]
             if op.author == nil && op.rangeEnd.isEmpty && level >= .keys && !isHidden(op.key) {
                 keys.append(op.key)
             } else {

@@ -71,10 +71,12 @@ package final class AuditRecordJSON {
     {
         self.form = form
         isTruncated = form > .dense
+        let mask = TextMask(record, choice, hashedPrefixes: options.hashedPrefixes)
         addOutcome(record)
+        text("message", mask.apply(to: record.message))
         addCaller(record)
         addSubject(record)
-        list(",\"plugins\":[", record.decisions) { add($0, of: record, choice) }
+        list(",\"plugins\":[", record.decisions) { add($0, of: record, choice, mask) }
         if record.stage == .completed { addTimes(record) }
         if form != .minimal { out.add(extra) }
         if choice.level != .metadata {
@@ -112,7 +114,6 @@ package final class AuditRecordJSON {
             integer(",\"term\":", Int64(clamping: record.term))
             integer(",\"index\":", Int64(clamping: record.index))
         }
-        text("message", record.message)
     }
 
     private func addCaller(_ record: AuditRecord) {
@@ -149,17 +150,19 @@ package final class AuditRecordJSON {
         out.add("}")
     }
 
-    private func add(_ decision: DecisionRecord, of record: AuditRecord, _ choice: AuditLevels.Choice) {
+    private func add(_ decision: DecisionRecord, of record: AuditRecord, _ choice: AuditLevels.Choice, _ mask: TextMask)
+    {
         out.add("{\"id\":")
         out.add(json: decision.plugin.id)
         text("version", decision.plugin.version)
         text("hook", decision.hook.name)
         text("verdict", decision.verdict.name)
         if let detail = decision.detail {
-            text("text", detail.text)
+            text("text", mask.apply(to: detail.text))
             if !detail.annotations.isEmpty {
                 out.add(",\"annotations\":")
-                add(.object(detail.annotations.map { ("\(decision.plugin.id)/\($0.name)", .string($0.value)) }))
+                let id = decision.plugin.id
+                add(.object(detail.annotations.map { ("\(id)/\($0.name)", .string(mask.apply(to: $0.value))) }))
             }
             if !detail.calls.isEmpty {
                 out.add(",\"calls\":")

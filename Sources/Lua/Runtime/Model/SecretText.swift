@@ -29,14 +29,16 @@ struct SecretText {
     init(_ text: [UInt8]) { self.text = text }
 
     /// The text with `<value>` in place of each secret part; nil if there was none.
-    var replaced: [UInt8]? {
+    var replaced: [UInt8]? { replaced(by: "<value>") }
+
+    func replaced(by placeholder: String) -> [UInt8]? {
         if isSecret.isEmpty { return nil }
         var out: [UInt8] = []
         for i in text.indices {
             if !isSecret[i] {
                 out.append(text[i])
             } else if i == 0 || !isSecret[i - 1] {
-                out += "<value>".utf8
+                out += placeholder.utf8
             }
         }
         return out
@@ -75,6 +77,15 @@ struct SecretText {
             let end = start + zip(text[start...], value).prefix { $0 == $1 }.count
             mark(start..<end)
             from = end
+        }
+    }
+
+    /// Finds each occurrence of the prefix, up to the next space or double quote.
+    mutating func findWords(beginningWith prefix: [UInt8]) {
+        var from = 0
+        while let start = Self.position(of: prefix, prefix.count, in: text, from: from) {
+            from = text[(start + prefix.count)...].firstIndex(where: " \"".utf8.contains) ?? text.count
+            mark(start..<from)
         }
     }
 
