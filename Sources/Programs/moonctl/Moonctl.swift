@@ -47,6 +47,7 @@ struct Moonctl: AsyncParsableCommand {
     @OptionGroup(title: "Global options") var global: GlobalFlags
 
     static func main() async {
+        WorkGuard(Arguments.all)?.main()
         var output = Output()
         do {
             if Program.invokedName == "etcdutl" {

@@ -3,12 +3,14 @@
 Method: both tools wait for the same names on one server. Signals and a kill end them.
 """
 
+import os
 import signal
 from pathlib import Path
 
 import pytest
 
 from harness import ETCDCTL_35, Command, eventually, moonctl_binary, run
+from terminals import Terminal
 
 pytestmark = [pytest.mark.profiles, pytest.mark.long_in_production,
               pytest.mark.skipif(moonctl_binary() is None, reason="moonctl is not built; set MOONCTL_BIN")]
@@ -119,3 +121,61 @@ def test_a_signal_reaches_the_program_before_the_lock_is_released(start, client,
     assert holder.lines(1) == ["begins"]
     holder.process.send_signal(number)
     assert holder.process.wait(30) == 7 and waiting(client, b"signalled/") == 0
+
+
+#: Prints the ids of a child, of one that ignores SIGTERM, and of an orphan in a session of its own.
+FAMILY = """sleep 600 & child=$!
+sh -c "trap '' TERM; exec sleep 600" & stubborn=$!
+echo $ETCD_LOCK_KEY $$ $child $stubborn $(setsid sleep 600 >/dev/null 2>&1 & echo $!)
+wait"""
+
+
+def is_running(process):
+    try:
+        return Path("/proc", process, "stat").read_text().rsplit(")", 1)[1].split()[0] != "Z"
+    except (FileNotFoundError, ProcessLookupError):
+        return False
+
+
+@pytest.mark.parametrize("end", ["lost", "terminated", "killed", "group killed", "guard killed"])
+def test_all_work_ends_with_the_lock(start, client, end):
+    name = "family-" + end.replace(" ", "-")
+    holder = start(moonctl_binary(), "lock", name, "--", "sh", "-c", FAMILY)
+    key, *processes = holder.lines(1)[0].split()
+    assert len(processes) == 4 and all(map(is_running, processes))
+    guard = int(Path("/proc", processes[0], "stat").read_text().split()[3])
+    {"lost": lambda: client.delete(key.encode()),
+     "terminated": holder.process.terminate,
+     "killed": holder.process.kill,
+     "group killed": lambda: os.killpg(holder.process.pid, signal.SIGKILL),
+     "guard killed": lambda: os.kill(guard, signal.SIGKILL)}[end]()
+    assert holder.process.wait(30) != 0
+    if end in ("lost", "terminated"):
+        assert not any(map(is_running, processes))
+    eventually(lambda: not any(map(is_running, processes)))
+
+
+def test_a_service_that_the_program_has_started_outlives_its_ordinary_end(server):
+    script = "sleep 600 >/dev/null 2>&1 & echo $!"
+    service = run([moonctl_binary(), *server.ctl_flags, "lock", "deploy", "--", "sh", "-c", script]).stdout.strip()
+    assert is_running(service)
+    os.kill(int(service), signal.SIGKILL)
+
+
+def test_a_program_that_cannot_start_is_named(server):
+    done = run([moonctl_binary(), *server.ctl_flags, "lock", "missing", "--", "/no/such/program"], check=False)
+    assert done.returncode == 1 and 'exec: "/no/such/program": no such file or directory' in done.stderr
+
+
+def test_a_program_reads_the_terminal_and_gets_each_ctrl_c_once(server, client):
+    script = "trap 'echo interrupted' INT; echo ready; until read line; do :; done; echo got $line; sleep 600"
+    command = ["setsid", "--wait", "--ctty", moonctl_binary(), *server.ctl_flags, "lock", "typed", "--", "sh", "-c", script]
+    with Terminal(command) as terminal:
+        terminal.wait_for("ready")
+        terminal.type("\x03")
+        terminal.wait_for("interrupted")
+        terminal.type("hello\n")
+        terminal.wait_for("got hello")
+        assert terminal.text.count("interrupted") == 1
+        eventually(lambda: terminal.type("\x03") or terminal.process.poll() is not None, interval=0.3)
+    assert waiting(client, b"typed/") == 0

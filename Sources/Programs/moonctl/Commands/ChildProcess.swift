@@ -11,22 +11,20 @@ enum ChildProcess {
         let code: Int32
     }
 
-    /// Runs a program from PATH. If the task is cancelled, the program gets SIGTERM, and after `grace` SIGKILL.
+    /// Runs a program from PATH. If the task is cancelled, the program gets the signal `stop`, and after `grace` SIGKILL.
     ///
     /// - Parameters:
     ///   - variables: added to the inherited ones.
     ///   - descriptors: the files that replace the program's standard streams, by their numbers.
     /// - Returns: nil when it exited with 0; otherwise what happened.
     static func run(
-        _ words: [[UInt8]], adding variables: [String], descriptors: [Int32: Int32] = [:], grace: Duration = .seconds(1)
+        _ words: [[UInt8]], adding variables: [String], descriptors: [Int32: Int32] = [:], stop: Int32 = SIGTERM,
+        grace: Duration = .seconds(1)
     ) async -> Failure? {
         guard let name = words.first else { return nil }
         var process = pid_t()
         let status = spawn(&process, words, adding: variables, descriptors)
-        if status != 0 {
-            let reason = String(cString: strerror(status)).lowercased()
-            return Failure(reason: "exec: \(GoText.quote(name)): \(reason)", code: 1)
-        }
+        if status != 0 { return Failure(starting: name, error: status) }
         Interruption.forward(to: process)
         let ended = OneShot<Void>()
         NIOThreadPool.singleton.submit { [process] _ in
@@ -36,7 +34,7 @@ enum ChildProcess {
             ended.resolve(())
         }
         if await ended.wait() == nil {
-            kill(process, SIGTERM)
+            kill(process, stop)
             await withoutCancellation { [process] in
                 if await ended.wait(until: .now + grace) == nil { kill(process, SIGKILL) }
                 await ended.wait()
@@ -113,5 +111,11 @@ enum ChildProcess {
         let copies = texts.map { strdup(($0 + [0]).map { CChar(bitPattern: $0) }) }
         defer { for copy in copies { free(copy) } }
         return body(copies + [nil])
+    }
+}
+
+extension ChildProcess.Failure {
+    init(starting name: [UInt8], error: Int32) {
+        self.init(reason: "exec: \(GoText.quote(name)): \(String(cString: strerror(error)).lowercased())", code: 1)
     }
 }

@@ -17,8 +17,9 @@ struct LockCommand: ClientCommand {
             """)
 
     @Argument(help: "The name of the lock.") var name: RawArgument
-    @Argument(help: "A program to run while the lock is held. It is stopped if the lock is lost.") var program:
-        [RawArgument] = []
+    @Argument(
+        help: "A program to run while the lock is held. If the lock is lost, it is stopped with all its children.")
+    var program: [RawArgument] = []
     @Option(help: "Timeout for the session, in seconds. (default: 10)", transform: GoNumber.integer) var ttl: Int64 = 10
     @OptionGroup(title: "Global options") var global: GlobalFlags
 
@@ -31,7 +32,7 @@ struct LockCommand: ClientCommand {
                 return nil as ChildProcess.Failure?
             }
             // If the lock is lost, the program has half of the lease's remaining time to stop.
-            return await ChildProcess.run(
+            return await WorkGuard.run(
                 words, adding: ["ETCD_LOCK_KEY=\(lock.key)", "ETCD_LOCK_REV=\(lock.fencingToken)"],
                 grace: lock.lease.ttl / 10)
         }

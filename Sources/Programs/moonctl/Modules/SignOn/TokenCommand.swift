@@ -40,7 +40,8 @@ struct TokenCommand: Sendable {
             Self.read(ends[0], into: &output)
             let isTooLong = output.count > Self.maxOutputBytes
             if !hasEnded, isTooLong || .now >= deadline || Task.isCancelled {
-                Self.killTree(process)
+                // The command has no process group of its own, because it could then neither use the terminal nor get its Ctrl-C.
+                ProcessTree.kill(process)
                 while waitpid(process, &status, 0) < 0, errno == EINTR {}
                 if Task.isCancelled { throw Problem("was cancelled") }
                 if !isTooLong { throw Problem("has not ended within \(GoDuration.text(timeout))") }
@@ -79,19 +80,6 @@ struct TokenCommand: Sendable {
             if count <= 0 { return }
             output += chunk[..<count]
         }
-    }
-
-    /// The command has no process group of its own, because it could then neither use the terminal nor get its Ctrl-C.
-    private static func killTree(_ process: pid_t) {
-        kill(process, SIGSTOP)
-        let tasks = "/proc/\(process)/task"
-        for task in (try? FileManager.default.contentsOfDirectory(atPath: tasks)) ?? [] {
-            guard let file = fopen("\(tasks)/\(task)/children", "re") else { continue }
-            let children = String(decoding: ChildProcess.readAll(file), as: UTF8.self).split(separator: " ")
-            fclose(file)
-            for child in children.compactMap({ pid_t($0) }) where child > 0 { killTree(child) }
-        }
-        kill(process, SIGKILL)
     }
 
     private static func cannotStart(_ error: Int32) -> Problem {
