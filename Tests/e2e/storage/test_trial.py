@@ -204,6 +204,61 @@ def test_it_keeps_the_users_of_an_etcd_with_tls_and_says_which_it_needs(tmp_path
     old.stop()
 
 
+@pytest.fixture
+def guarded(tmp_path):
+    """An etcd that only client certificates protect, as with kubeadm. `flags_of_link` reach it."""
+    authority = Authority(tmp_path / "ca")
+    certificate, key = identity = authority.issue("client")
+    server = SecureServer(tmp_path / "old", authority, ["--trusted-ca-file", authority.path("ca.crt"), "--client-cert-auth"],
+                          identity, program=etcd_snapshots.ETCD)
+    server.directory.mkdir()
+    with server.start().client() as client:
+        client.put(b"secret", b"v")
+    server.flags_of_link = ["--from-cacert", authority.path("ca.crt"), "--from-cert", certificate, "--from-key", key]
+    yield server
+    server.kill()
+
+
+def test_the_copy_of_an_etcd_with_client_certificates_has_no_open_port(guarded, trial):
+    address = "127.0.0.1:%d" % free_port()
+    trial.spawn(guarded.url, *guarded.flags_of_link).says("Report:")
+    assert listening_ports(trial) == [] and "Console:" not in trial.text
+    command = re.search(r"Read: +moonctl (.*) KEY", trial.text)[1].split()
+    assert subprocess.check_output([moonctl_binary(), *command, "secret"], cwd=trial.directory) == b"secret\nv\n"
+    trial.interrupt()
+    # The copy stays protected in a run that has no certificate.
+    for flags in (guarded.flags_of_link, []):
+        assert "would serve its data" in trial.spawn(guarded.url, *flags, "--listen", address).fails()
+
+    config = trial.directory / "tls.toml"
+    files = [guarded.authority.path(name) for name in ("server.crt", "server.key", "ca.crt")]
+    config.write_text('[client-tls]\ncert-file = "%s"\nkey-file = "%s"\ntrusted-ca-file = "%s"\n' % tuple(files))
+    trial.start(guarded.url, *guarded.flags_of_link, "--listen", address, "--config", config)
+    with SecureClient(address, guarded.authority, guarded.identity) as known, SecureClient(address, guarded.authority) as stranger:
+        assert known.get(b"secret", serializable=True)
+        with refused("UNAVAILABLE"):
+            stranger.get(b"secret", serializable=True)
+    trial.interrupt()
+    with Client(trial.start(guarded.url, *guarded.flags_of_link, "--allow-unauthenticated").address) as anybody:
+        assert anybody.get(b"secret", serializable=True)
+
+
+@pytest.mark.parametrize("protection", ["none", "tls", "certificates"])
+def test_a_readable_copy_needs_client_certificates_if_etcd_does(tmp_path, guarded, protection):
+    authority = guarded.authority
+    flags = ["--trusted-ca-file", authority.path("ca.crt")] if protection == "certificates" else []
+    new = moonraft(tmp_path) if protection == "none" else SecureServer(tmp_path, authority, flags, guarded.identity)
+    tls = ["--cacert", authority.path("ca.crt"), "--cert", guarded.identity[0], "--key", guarded.identity[1]]
+    arguments = [new.start().url, guarded.url, *guarded.flags_of_link, *tls, "--readable", "--cut-over"]
+    if protection != "certificates":
+        assert "would serve its data" in migrate(*arguments, check=False).stderr
+        arguments.append("--allow-unauthenticated")
+    migrate(*arguments)
+    with new.client() as client:
+        assert client.get(b"secret")
+    new.stop()
+
+
 def test_a_copy_without_users_stays_on_this_machine_unless_the_user_insists(old, trial):
     assert "--allow-unauthenticated" in trial.spawn(old.address, *ELSEWHERE).fails()
     assert NO_ADDRESS in trial.spawn(old.address, *ELSEWHERE, "--allow-unauthenticated").fails()
@@ -231,15 +286,17 @@ def test_users_that_etcd_has_got_meanwhile_come_before_the_network_and_before_ne
     assert NO_ADDRESS in trial.spawn(old.address, *ROOT_USER, *ELSEWHERE).fails()
 
 
-def test_no_port_for_peers_bypasses_the_users(old, trial):
-    trial.start(old.address)
+def listening_ports(trial):
     files = set()
     for path in Path("/proc/%d/fd" % trial.member()).iterdir():
         with contextlib.suppress(FileNotFoundError):
             files.add(os.readlink(path))
     sockets = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:]]
-    listening = [row[1] for row in sockets if row[3] == "0A" and "socket:[%s]" % row[9] in files]
-    assert listening == ["0100007F:%04X" % trial.client_port]
+    return [row[1] for row in sockets if row[3] == "0A" and "socket:[%s]" % row[9] in files]
+
+
+def test_no_port_for_peers_bypasses_the_users(old, trial):
+    assert listening_ports(trial.start(old.address)) == ["0100007F:%04X" % trial.client_port]
 
 
 def test_each_trial_has_its_own_cluster_id_which_guards_its_archive(old, trial):

@@ -29,6 +29,8 @@ struct MigrateCommand: ClientCommand {
     var force = false
     @Flag(help: "With --from: let clients read the copy until the cut-over, if they ask for serializable reads.")
     var readable = false
+    @Flag(help: "With --readable: accept a copy that needs no client certificate, although etcd needs one.")
+    var allowUnauthenticated = false
     @Flag(help: "Only show what would be migrated, and fail if it would be rejected.") var dryRun = false
     @Flag(help: "Show the lag, the hashes that were compared, and what the policies would have rejected.") var report =
         false
@@ -39,6 +41,7 @@ struct MigrateCommand: ClientCommand {
             throw .badArguments("give exactly one of --from, --to, --abandon and --report")
         }
         if readable, !source.isUsed { throw .badArguments("--readable needs --from") }
+        if allowUnauthenticated, !readable { throw .badArguments("--allow-unauthenticated needs --readable") }
         if dryRun, !source.isUsed { throw .badArguments("--dry-run needs --from") }
         if cutOver, abandon || report { throw .badArguments("--cut-over needs --from or --to") }
         if force, !abandon, !(follower.isUsed && cutOver) {
@@ -83,6 +86,12 @@ struct MigrateCommand: ClientCommand {
         let to = try Session(self, printing: nil, user: from.options.credentials)
         let link = Link(etcd: from, moonraft: to, prefix: SourceOptions.prefix)
         if dryRun { return try await describe(link, Pace(bytesPerSecond: bytesPerSecond)) }
+        if readable, from.needsAdmission, !allowUnauthenticated, let open = try await to.openEndpoint() {
+            throw CommandError(
+                .error,
+                "a client certificate or a socket protects etcd, but \(open) would serve its data without either",
+                hint: "Set client-tls.trusted-ca-file on all members, or add --allow-unauthenticated.")
+        }
         let status = LinkStatus(to.channel, .fromEtcd)
         let options = MigrationOptions(cutsOver: cutOver, isReadable: readable, bytesPerSecond: bytesPerSecond)
         let migration = Migration(from: from, to: to, status, options)

@@ -62,10 +62,14 @@ struct Trial: Sendable {
     private func introduce() async throws {
         let position = ImportTarget(session.channel, source: 0)
         try await position.ask()
-        if !position.accountsVersion.isEnabled, !settings.requiresCertificates {
+        if settings.isConfined {
+            session.warn(
+                "etcd does not let everybody connect, so the copy has only a socket. For a port and the console, require "
+                    + "client certificates in --config ([client-tls])")
+        } else if !position.accountsVersion.isEnabled, !settings.requiresCertificates {
             let readers = settings.isLoopback ? "every user of this machine" : "anybody who reaches it"
             session.warn(
-                "Warning: etcd has no authentication by users, and its client certificates do not protect the copy, so "
+                "Warning: etcd has no authentication by users, and no client certificates protect the copy, so "
                     + "\(readers) can read all data at \(settings.url)")
         }
         try await MigrationReport.print(session)

@@ -18,6 +18,9 @@ struct TrialCommand: ClientCommand {
     /// The variables with settings of servers and clients. On a machine of etcd they describe that etcd.
     private static let foreignVariables = ["ETCD_", "ETCDCTL_", "MOONRAFT_", "MOONCTL_", "NOTIFY_SOCKET", "WATCHDOG_"]
 
+    private static let protectionHint =
+        "Leave out --listen, require client certificates in --config ([client-tls]), or add --allow-unauthenticated."
+
     @OptionGroup var source: SourceOptions
     @Option(
         help: "A plugin's directory, or a file of bindings such as a pack. It runs in audit mode.", completion: .file())
@@ -29,7 +32,9 @@ struct TrialCommand: ClientCommand {
     var listen: String?
     @Option(help: "Directory or s3://BUCKET/PREFIX for point-in-time backups of the copy.") var backupFolder: String?
     @Flag(
-        help: "Accept a --listen beyond this machine, although neither users nor client certificates protect the copy.")
+        help:
+            "Accept a copy that needs no client certificate although etcd does, or that other machines can read without a login."
+    )
     var allowUnauthenticated = false
     @Flag(help: "Only print the report of the trial that runs in --data-dir.") var report = false
     @OptionGroup(title: "Global options") var global: GlobalFlags
@@ -78,7 +83,17 @@ struct TrialCommand: ClientCommand {
         let program = try ServerProgram.path(["moonraft"], for: "trial")
         let lock = try directory.lock()
         defer { close(lock) }
+        if link.etcd.needsAdmission { try directory.protect() }
         try settings.place(in: directory, listen: listen)
+        if directory.isProtected, !settings.requiresCertificates, !allowUnauthenticated {
+            guard listen == nil else {
+                throw CommandError(
+                    .error,
+                    "a client certificate or a socket protects etcd, but \(settings.url) would serve its data without either",
+                    hint: Self.protectionHint)
+            }
+            settings.confine(to: directory)
+        }
         options.requiresUsers = !settings.isLoopback && !settings.requiresCertificates && !allowUnauthenticated
         options.noteUsers = { try directory.note(hasUsers: $0) }
         if options.requiresUsers {
@@ -104,8 +119,6 @@ struct TrialCommand: ClientCommand {
         }
         throw CommandError(
             .error, "etcd has no authentication by users, so anybody who reaches \(url) could read all of its data",
-            hint:
-                "Leave out --listen, require client certificates in --config ([client-tls]), or add --allow-unauthenticated."
-        )
+            hint: Self.protectionHint)
     }
 }

@@ -10,10 +10,17 @@ struct TrialDirectory {
 
     var configuration: String { path + "/moonraft.toml" }
     var socket: String { path + "/admin.sock" }
+    var clientSocket: String { path + "/client.sock" }
     var log: String { path + "/member.log" }
     /// It marks the directory as that of a trial, and is locked while the trial runs.
     private var lockFile: String { path + "/trial.lock" }
     private var noUsersFile: String { path + "/no-users" }
+    private var protectedFile: String { path + "/protected" }
+
+    /// Whether it may have a copy of an etcd that does not let everybody connect.
+    var isProtected: Bool { access(protectedFile, F_OK) == 0 }
+
+    func protect() throws(CommandError) { try write("", to: protectedFile) }
 
     /// Whether it may have a copy that needs no login.
     var lacksUsers: Bool { access(noUsersFile, F_OK) == 0 }

@@ -25,8 +25,12 @@ struct TrialSettings: Sendable {
     private(set) var url = ""
     private(set) var isLoopback = true
 
-    var hasConsole: Bool { values["clients.console"] == "true" }
-    var requiresCertificates: Bool { url.hasPrefix("https:") && values["client-tls.client-cert-auth"] == "true" }
+    /// Whether only the owner of the trial's directory can connect.
+    var isConfined: Bool { url.hasPrefix("unix:") }
+    var hasConsole: Bool { values["clients.console"] == "true" && !isConfined }
+    var requiresCertificates: Bool { url.hasPrefix("https:") && isSet("client-tls.trusted-ca-file") }
+
+    private func isSet(_ key: String) -> Bool { ![nil, #""""#].contains(values[key]) }
 
     /// - Parameter policies: directories of plugins, and files with bindings.
     init(config: String?, policies: [String], backupFolder: String?) throws(CommandError) {
@@ -46,7 +50,7 @@ struct TrialSettings: Sendable {
 
     /// Sets the addresses, and the places of the member's files.
     mutating func place(in directory: TrialDirectory, listen: String?) throws(CommandError) {
-        let hasTLS = ![nil, #""""#].contains(values["client-tls.cert-file"]) || values["client-tls.auto"] == "true"
+        let hasTLS = isSet("client-tls.cert-file") || values["client-tls.auto"] == "true"
         let address = if let listen { listen } else { "127.0.0.1:\(try directory.port())" }
         url = Self.isURL(address) ? address : (hasTLS ? "https://" : "http://") + address
         guard case .tcp(let host, _) = try Endpoint(argument: url).address else {
@@ -70,6 +74,12 @@ struct TrialSettings: Sendable {
         // Otherwise any web page in a browser on this machine could read the copy.
         values["clients.cors"] = values["clients.cors"] ?? Self.list([url])
         if isLoopback { values["clients.hosts"] = values["clients.hosts"] ?? Self.list([host, "localhost"]) }
+    }
+
+    /// Replaces the port by a socket in the directory, which only its owner can enter.
+    mutating func confine(to directory: TrialDirectory) {
+        url = "unix://" + directory.clientSocket
+        for key in ["clients.listen", "clients.advertise"] { values[key] = Self.list([url]) }
     }
 
     var text: String {
