@@ -18,8 +18,8 @@ import Testing
         #expect([5, 6, 8, 9, 10].map(times.seconds) == [nil, 100...100, 100...100, 101...101, 500...500])
     }
 
-    @Test func aNewClusterIsEmptyAtAnyEarlierTime() {
-        #expect(table([(100, 1)]).onlyPoint(at: 7, current: 4)?.revision == 1)
+    @Test func aNewClusterHasNoStateAtAnEarlierTime() {
+        #expect(table([(100, 1)]).onlyPoint(at: 7, current: 4) == nil)
     }
 
     @Test func secondsWithoutWritesTakeNoRows() {

@@ -29,7 +29,7 @@ import Testing
 
         func truth(at time: Int64) -> Int64 { Int64(writes.count { $0 < time }) + 1 }
 
-        var probes: [Int64] { Array(stride(from: 5, through: now + 10, by: 10)) }
+        var probes: [Int64] { Array(stride(from: 15, through: now + 10, by: 10)) }
 
         /// The times that are not rejected, and lead to a wrong revision.
         var misleadingTimes: [Int64] { probes.filter { revision(at: $0) ?? truth(at: $0) != truth(at: $0) } }

@@ -186,3 +186,25 @@ def test_a_key_that_a_client_deletes_after_its_undo_is_no_failure(member, root):
         eventually(lambda: root.delete(b"/queue/0").deleted, 30)
     result = running.result()
     assert result.returncode == 0 and "Undid 3 of 3" in result.stdout
+
+
+def test_a_time_before_the_cluster_existed_is_an_error(production, member, root):
+    revision = root.put(b"/recent/key", b"v").header.revision
+    archive = production.directory / "archive"
+    await_revision(revision, archive)
+    assert "did not exist yet" in undo(member, "/recent/", "--to", "1h ago", "--yes").stderr
+    for source in ([], ["--from", archive, "--identity", production.directory / "key"]):
+        assert undo(member, "/recent/", "--to", "1h ago", "--yes", *source).returncode == 1
+    assert values(root, b"/recent/") == {b"/recent/key": b"v"}
+
+
+def test_a_time_before_the_first_write_of_a_running_cluster_is_the_empty_store(tmp_path):
+    single = Server(tmp_path).start()
+    second = int(time.time()) + 1
+    eventually(lambda: time.time() > second)
+    with single.client() as client:
+        client.put(b"/first", b"v")
+        moment = datetime.fromtimestamp(second, timezone.utc).isoformat()
+        run([moonctl_binary(), *single.ctl_flags, "undo", "/", "--to", moment, "--yes"])
+        assert values(client, b"/") == {}
+    single.stop()

@@ -57,7 +57,10 @@ extension RevisionTimes {
             }
         }
         if second > newest.last { found.append(PointInTime(revision: current, second: second, maxRevision: .max)) }
-        if let point = found.first, found.allSatisfy({ $0.revision == point.revision }) { return point }
+        if let point = found.first, found.allSatisfy({ $0.revision == point.revision }) {
+            // The cluster did not exist yet. Whoever names such a time does not mean the empty store.
+            return second < rows[0].first && point.revision <= 1 ? nil : point
+        }
         if found.isEmpty, second < rows[0].first, !doubted.contains(0) { return nil }
         throw AmbiguousTime()
     }

@@ -133,7 +133,9 @@ struct UndoCommand: ClientCommand {
         }
         guard response.hasPoint else {
             throw CommandError(
-                .error, "the cluster does not know its revision at \(point)", hint: "Name a revision. Or: \(advice)")
+                .error,
+                "the cluster does not know its revision at \(point): it did not exist yet, or has no times from then",
+                hint: "Name a later time, or a revision. Or: \(advice)")
         }
         // A time in this machine's future can only have been read from the cluster's clock.
         if second <= Self.currentSecond, try await hasWritesFromTheFuture(session) {
