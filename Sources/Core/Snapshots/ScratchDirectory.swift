@@ -1,7 +1,7 @@
 import Glibc
 import MoonraftDisk
 
-/// A private directory for files. It is removed with them when this object goes.
+/// A private directory for files. It is removed with them when this object goes, or when a signal ends the process.
 package final class ScratchDirectory {
     package static var usualParent: String { getenv("TMPDIR").map { String(cString: $0) } ?? "/tmp" }
 
@@ -11,10 +11,12 @@ package final class ScratchDirectory {
         var template = Array("\(parent)/moonraft-XXXXXX".utf8CString)
         guard mkdtemp(&template) != nil else { throw DiskError(.createDirectory, path: parent, .system(errno)) }
         path = template.withUnsafeBufferPointer { $0.baseAddress.map { String(cString: $0) } ?? "" }
+        Leftovers.add(path)
     }
 
     deinit {
         for name in (try? PosixDisk().list(path)) ?? [] { unlink("\(path)/\(name)") }
         rmdir(path)
+        Leftovers.forget(path)
     }
 }

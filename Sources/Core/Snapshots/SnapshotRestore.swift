@@ -137,6 +137,10 @@ package struct SnapshotRestore {
             term: RestoredTerm.after(report.meta.appliedTerm, at: UInt64(clamping: timeSince1970().wholeMicroseconds)),
             commit: member.lastIndex)
         try ImportCapacity(report, member)?.check(quota: quotaBytes, in: dataDirectory, wal)
+        // Reading the backup may have taken long, and only what this restore has written may be removed.
+        try Self.checkTarget(dataDirectory)
+        Leftovers.add(dataDirectory + "/member")
+        defer { Leftovers.forget(dataDirectory + "/member") }
         do {
             try member.write(
                 to: dataDirectory, from: file, bytes: report.totalBytes, wal, backend, takesFile: checked != nil)

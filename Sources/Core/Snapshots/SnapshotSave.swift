@@ -61,6 +61,8 @@ package enum SnapshotSave {
         _ backend: Backend, to path: String, _ format: BackendCopyFormat, for recipients: [AgeRecipient]
     ) throws -> UInt64 {
         var file = try FileReplacement(of: path, suffix: ".part", on: PosixDisk())
+        Leftovers.add(file.file.path)
+        defer { Leftovers.forget(file.file.path) }
         var encryptor = AgeEncryptor(for: recipients)
         func append(_ bytes: [UInt8]) throws { try file.append(encryptor?.update(bytes) ?? bytes) }
         do {

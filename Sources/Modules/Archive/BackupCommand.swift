@@ -56,7 +56,7 @@ struct ArchiveOptions: ParsableArguments {
             throw ConfigurationError(message: "name one archive, or a configuration that sets backup.folder")
         }
         settings.backup.directory = location.text
-        var options = ArchiveReader.Options { fail($0) }
+        var options = ArchiveReader.Options { message in Leftovers.removeAll { fail(message) } }
         options.node = NodeOptions(settings)
         options.progress = steps?.move
         options.wallClock = secondsSince1970
