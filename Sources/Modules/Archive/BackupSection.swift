@@ -74,7 +74,8 @@ struct BackupSection: SettingsSection {
     let allowedCluster = Setting.string(
         "backup.allow-cluster",
         """
-        Id of a cluster that may write into the archive although it holds backups of another cluster.
+        Id of a cluster that may write into the archive although it holds backups of another cluster, or of this \
+        one at other peer URLs. The log shows the id.
         """
     ).belonging(to: .cluster, .live)
 }
@@ -200,6 +201,18 @@ extension BackupSection: DurabilitySection {
         guard restored.backup.recipients.isEmpty, !former.backup.recipients.isEmpty else { return nil }
         restored.backup.directory = ""
         return "This member makes no backups, because they were encrypted before the restore."
+    }
+
+    func objectionToFounding(_ configuration: NodeConfiguration) -> String? {
+        do {
+            guard let store = try configuration.openArchive()?.store else { return nil }
+            try store.create()
+            guard try store.list(BackupName.prefix).contains(where: { BackupName($0) != nil }) else { return nil }
+            return "\(store.location) has backups, so the cluster has existed before. Stop this member, empty its data "
+                + "directory and run `moonraft backup restore`; or choose another backup.folder to begin empty"
+        } catch {
+            return "the archive may have backups of this cluster, and cannot be listed: \(error)"
+        }
     }
 
     func adviceAfterRestore(_ configuration: NodeConfiguration, clusterID: UInt64, isFromOlderRelease: Bool) -> String?

@@ -70,7 +70,7 @@ final class WaitingMember: Sendable {
             identity.peerInfo.wanted = formation.wanted.summary
             let outcome = try withPorts(loaded, identity, directory) { requester in
                 started()
-                return try ask(requester, as: identity, &formation, signals, reload)
+                return try ask(requester, as: identity, &formation, loaded, signals, reload)
             }
             switch outcome {
             case .reconfigured(let new): loaded = new
@@ -117,7 +117,7 @@ final class WaitingMember: Sendable {
 
     private func ask(
         _ requester: JoinRequester, as identity: PeerIdentity, _ formation: inout Formation,
-        _ signals: SignalWaiter, _ reload: () -> LoadedConfiguration?
+        _ loaded: LoadedConfiguration, _ signals: SignalWaiter, _ reload: () -> LoadedConfiguration?
     ) throws -> Outcome {
         var identity = identity
         var pauses = Self.pauses
@@ -125,24 +125,31 @@ final class WaitingMember: Sendable {
         while true {
             identity.memberID = formation.request.id
             let responses = try requester.ask(formation.targets, as: identity).wait()
+            let reason: String
             switch formation.decide(responses, newID: { MemberID(Self.randomID()) }) {
             case .found:
+                let objections = loaded.table.durabilitySections.compactMap {
+                    $0.objectionToFounding(loaded.configuration)
+                }
+                if let objection = objections.first {
+                    reason = "all members are empty, but \(objection)"
+                    break
+                }
                 logger.info("founding a new cluster, because all members are empty")
                 return .formed(.founder(clusterID: Self.randomID(), memberID: identity.memberID))
             case .join(let clusterID, let members):
                 logger.info(
                     "joining the cluster as a learner", metadata: ["cluster": "\(clusterID.hexadecimal)"])
                 return .formed(.learner(clusterID: clusterID, memberID: identity.memberID, members: members))
-            case .wait(let waitReason):
-                let reason = "\(waitReason)"
-                let now = Instant.now
-                let isNew = status.withLock { exchange(&$0, with: reason) } != reason
-                if isNew || now - reportedAt > Self.reminderInterval {
-                    logger.log(level: isNew ? .info : .warning, "waiting to join", metadata: ["reason": "\(reason)"])
-                    reportedAt = now
-                }
-                if isNew { pauses.reset() }
+            case .wait(let waitReason): reason = "\(waitReason)"
             }
+            let now = Instant.now
+            let isNew = status.withLock { exchange(&$0, with: reason) } != reason
+            if isNew || now - reportedAt > Self.reminderInterval {
+                logger.log(level: isNew ? .info : .warning, "waiting to join", metadata: ["reason": "\(reason)"])
+                reportedAt = now
+            }
+            if isNew { pauses.reset() }
             if signals.isAskedToStop(within: pauses.next()) { return .stopped }
             if let new = reload() { return .reconfigured(new) }
         }

@@ -28,6 +28,9 @@ package protocol DurabilitySection: SettingsSection {
     /// original. This switches off what is not safe without those `former` values, and returns a sentence about that.
     func protect(_ restored: inout NodeConfiguration, former: NodeConfiguration) -> String?
 
+    /// Why members that are all empty must not begin a new cluster by themselves; nil if they may. It can block.
+    func objectionToFounding(_ configuration: NodeConfiguration) -> String?
+
     /// What to tell the operator who has restored a data directory.
     func adviceAfterRestore(_ configuration: NodeConfiguration, clusterID: UInt64, isFromOlderRelease: Bool) -> String?
 }

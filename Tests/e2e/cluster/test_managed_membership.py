@@ -9,6 +9,7 @@ import signal
 
 import pytest
 
+from archives import await_revision, backup
 from harness import SERVER_BINARY, eventually, moonctl_binary, run
 from live_files import lines_in
 from pods import Pods, Writer
@@ -238,3 +239,29 @@ def test_a_waiting_member_follows_its_file(pods):
     assert pods[0].spawn().waits_because("Start or connect m2")
     pods.configure(2, 'initial-state = "existing"')
     assert pods[0].waits_because("the cluster has existed before")
+
+
+@pytest.mark.parametrize("size", [1, 3])
+def test_a_cluster_that_has_lost_all_volumes_waits_beside_its_archive(pods, tmp_path, size):
+    archive = tmp_path / "archive"
+    pods.form(size, '[backup]\nfolder = "%s"' % archive)
+    with pods[0].client() as client:
+        await_revision(client.put(b"precious", b"v").header.revision, archive)
+    for pod in pods[:size]:
+        pod.lose_volume()
+    for pod in pods[:size]:
+        pod.spawn()
+    assert pods[0].waits_because("has backups, so the cluster has existed before")
+
+    pods[0].lose_volume()
+    backup("restore", "--config", pods.file, "--name", "m1")
+    pods[0].spawn()
+    pods.settle(size)
+    assert has_data(pods[0])
+
+
+def test_a_cluster_begins_empty_only_when_it_can_see_that_its_archive_is_empty(pods, tmp_path):
+    pods.configure(1, '[backup]\nfolder = "%s/volume/archive"' % tmp_path)
+    assert pods[0].spawn().waits_because("cannot be listed")
+    (tmp_path / "volume").mkdir()
+    pods.settle(1)
