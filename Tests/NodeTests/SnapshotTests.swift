@@ -357,7 +357,7 @@ private let newMembers: [(name: String, peerURLs: [String])] = [
 
     // MARK: Continuing alone
 
-    /// One of three restored members has no quorum; forced, it serves everything it has.
+    /// One of three restored members has no quorum; forced for inspection, it serves everything it has.
     @Test func aForcedMemberServesAlone() throws {
         let scratch = try Scratch()
         let (path, report) = try makeSnapshot(scratch)
@@ -365,7 +365,7 @@ private let newMembers: [(name: String, peerURLs: [String])] = [
         var options = options(restored.directory)
         options.name = "b"
         options.initialMembers = newMembers
-        let outcome = try #require(try ForceNewCluster.run(options))
+        let outcome = try #require(try ForceNewCluster.run(options, isInspected: true))
         #expect(outcome.memberID == restored.outcome.memberID)
         #expect(outcome.clusterID == restored.outcome.clusterID)
         #expect(outcome.dropped.count == 2)

@@ -190,7 +190,7 @@ extension Cluster {
         for member in ids { crash(member) }
         let forced = ForcedCluster(
             backend.state.meta, members: backend.state.members, survivor: replica.member, lastIndex: replica.lastIndex,
-            hasLostEntries: false, id: id, time: second * 1_000_000)
+            hasLostEntries: false, keepsRevision: true, id: id, time: second * 1_000_000)
         backend.state.apply(forced.changes)
         try start(survivor)
         try elect(survivor)

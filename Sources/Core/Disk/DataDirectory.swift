@@ -13,7 +13,7 @@
 /// DATA/member/snap/     received snapshots
 /// DATA/member/term      a bound for the terms in the log, and whether the log has lost anything
 /// DATA/member/roster    identifies the other members' data directories
-/// DATA/member/forced    exists once a file or a variable has forced a new cluster
+/// DATA/member/forced    exists once force-new-cluster has been used, until a start without it
 /// DATA/member/removed   exists once managed membership has removed this member; holds the id of its cluster
 /// DATA/member/removed-history  what that member holds, if it is intact
 /// DATA/member/restoring exists while a backup is being restored into this directory

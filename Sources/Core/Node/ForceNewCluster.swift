@@ -10,7 +10,10 @@
 // above its commit index, and with them writes that were acknowledged.) A damaged log is discarded from the damage on,
 // or completely if the damage is not in its last segment.
 //
-// These entries may contain membership changes that must not take effect. "Add n4", proposed by the old leader,
+// The lost members may have committed more. Clients have seen those revisions, so the member raises its own above them
+// before it serves, as after a restore (`RestoredRevision`).
+//
+// The kept entries may contain membership changes that must not take effect. "Add n4", proposed by the old leader,
 // would add a peer that is lost too, and the member would lose its quorum. "Remove n1" would remove the survivor
 // itself. A log cannot be cut or overwritten at a committed entry, so the transaction also records the last log
 // index, `forcedMembershipIndex`. Each time the node opens, it replaces the membership changes up to that index by
@@ -43,16 +46,17 @@ package enum ForceNewCluster {
 
     /// Makes the member of this data directory the only one of its cluster.
     ///
+    /// - Parameter isInspected: the directory is a copy that the cluster's clients do not use, so it keeps its history.
     /// - Returns: nil when the directory holds no member yet. The node then bootstraps a cluster as usual.
     /// - Throws: also when another process uses the directory.
-    package static func run(_ options: NodeOptions) throws(NodeStartError) -> Outcome? {
+    package static func run(_ options: NodeOptions, isInspected: Bool = false) throws(NodeStartError) -> Outcome? {
         do {
             let disk = PosixDisk()
             let directory = try DataDirectory(checking: options.dataDirectory)
             defer { try? directory.close() }
             guard try WAL.exists(disk: disk, directory: directory.wal) else { return nil }
             let backend = try Backend(path: directory.database, configuration: options.backend)
-            let outcome = try apply(to: backend, disk: disk, directory, options)
+            let outcome = try apply(to: backend, disk: disk, directory, options, isInspected: isInspected)
             try RemovedMember(in: directory).unmark()
             // The table protects only against members that are dropped now.
             let incarnations = IncarnationStore(disk: disk, directory: directory.member)
@@ -63,8 +67,22 @@ package enum ForceNewCluster {
         }
     }
 
+    /// Whether the data directory knows members, and none of them has served clients at one of the URLs in the options.
+    package static func servesElsewhere(_ options: NodeOptions) throws -> Bool {
+        let directory = try DataDirectory(checking: options.dataDirectory)
+        defer { try? directory.close() }
+        guard try WAL.exists(disk: PosixDisk(), directory: directory.wal) else { return false }
+        let (_, members) = try stored(in: Backend(path: directory.database, configuration: options.backend))
+        return !members.isEmpty
+            && !members.contains {
+                // Its URLs may be only in the log.
+                $0.clientURLs.isEmpty
+                    ? $0.name == options.name : $0.clientURLs.contains(where: options.clientURLs.contains)
+            }
+    }
+
     private static func apply(
-        to backend: Backend, disk: PosixDisk, _ directory: DataDirectory, _ options: NodeOptions
+        to backend: Backend, disk: PosixDisk, _ directory: DataDirectory, _ options: NodeOptions, isInspected: Bool
     ) throws -> Outcome {
         var (meta, members) = try stored(in: backend)
         let bootstrap = RaftLog.bootstrap
@@ -90,9 +108,12 @@ package enum ForceNewCluster {
 
         let id = log.metadata.memberID
         let urls = options.initialMembers.first { $0.name == options.name }?.peerURLs ?? []
+        // The revisions of an import come from its source, and it cannot go on above them.
+        let takesImport = try isImporting(backend) || (options.replica.awaitsMigration && meta.currentRevision == 1)
         let forced = ForcedCluster(
             meta, members: members, survivor: Member(id: id, name: options.name, peerURLs: urls, clientURLs: []),
-            lastIndex: log.lastIndex, hasLostEntries: opened.loss != nil, id: .random(in: 1 ... .max),
+            lastIndex: log.lastIndex, hasLostEntries: opened.loss != nil, keepsRevision: isInspected || takesImport,
+            id: .random(in: 1 ... .max),
             time: UInt64(clamping: timeSince1970().wholeMicroseconds))
         try backend.update { transaction throws(BackendError) in
             for change in forced.changes { try transaction.write(change) }
@@ -100,6 +121,17 @@ package enum ForceNewCluster {
         return Outcome(
             memberID: id, clusterID: log.metadata.clusterID, dropped: forced.dropped.map(\.rawValue),
             lastIndex: log.lastIndex, logLoss: opened.loss)
+    }
+
+    private static func isImporting(_ backend: Backend) throws -> Bool {
+        let reader = try backend.makeReader()
+        try reader.renew()
+        var isFound = false
+        try reader.scan(.meta) { key, _ in
+            isFound = key.elementsEqual(StateKey.importing.utf8)
+            return !isFound
+        }
+        return isFound
     }
 
     private static func stored(in backend: Backend) throws -> (StoredMeta, [Member]) {

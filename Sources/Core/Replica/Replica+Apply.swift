@@ -114,6 +114,8 @@ extension Replica {
         switch result.effect {
         case .compactionStarted: backend.schedule.beginCompaction()
         case .revisionRaised:
+            // This raise is that of the cluster from which this member was forced. Its own has yet to come.
+            if machine.appliedIndex <= machine.forcedMembershipIndex { machine.lineage.needsRevisionBump = true }
             backend.schedule.beginCompaction()
             effects.restoredRevision = machine.store.currentRevision
         case .leaseGranted: statistics.leasesGranted &+= 1

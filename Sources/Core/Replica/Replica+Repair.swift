@@ -67,7 +67,12 @@ extension Replica {
     func failedOnDamage(_ entry: Entry) {
         // A replay could not tell this failure from a success before the damage, so the entry should not be replayed.
         backend.schedule.requestCommit()
-        guard integrity.mayBeReplay(entry.index), entry.index > machine.forcedMembershipIndex else { return }
+        guard integrity.mayBeReplay(entry.index) else { return }
+        guard entry.index > machine.forcedMembershipIndex else {
+            // The operator skips it. Later writes now get lower revisions than their clients were told.
+            machine.lineage.needsRevisionBump = true
+            return
+        }
         effects.fatal = """
             entry \(entry.index) of the log cannot be replayed, because its outcome depends on a damaged record. It may have \
             been acknowledged. Restore a backup, or start once with --force-new-cluster to skip it; see "A damaged \

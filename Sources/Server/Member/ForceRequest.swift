@@ -5,6 +5,7 @@ import MoonraftDisk
 import MoonraftNode
 import MoonraftPeering
 import MoonraftSettings
+import MoonraftStateMachine
 import NIOPosix
 
 /// Decides whether `force-new-cluster` takes effect. A setting tends to stay, and at every start it would drop the members
@@ -24,9 +25,17 @@ package struct ForceRequest {
         settings.cluster.forcesNewCluster || settings.cluster.forcedMember == settings.member.name
     }
 
-    /// As in etcd, the flag works at every start. A managed member restarts itself with its flags, so there it does not.
-    private var isRepeatable: Bool {
-        if case .flag = loaded.origin(of: "cluster.force-new-cluster") { settings.wantedMembers == nil } else { false }
+    /// Whether this is a copy that an operator only looks into: it ignores the settings of its cluster, and serves only this
+    /// machine, at an address that the cluster's clients do not know.
+    private func isInspected() throws -> Bool {
+        let ignoresCluster = loaded.table.sections.compactMap { $0 as? any OverridingSection }
+            .contains { $0.overrides(in: NamedRecords(), of: settings) == nil }
+        guard ignoresCluster, settings.wantedMembers == nil,
+            settings.clients.listeners.allSatisfy({
+                $0.isUnixSocket || $0.bindHost == "::1" || $0.bindHost.hasPrefix("127.")
+            })
+        else { return false }
+        return try ForceNewCluster.servesElsewhere(NodeOptions(settings))
     }
 
     private var isUsedUp: Bool { access(marker, F_OK) == 0 }
@@ -62,7 +71,9 @@ package struct ForceRequest {
     /// Separates the member from its cluster, if the settings ask for it. Call it before the data directory is opened.
     func carryOut() throws {
         guard isGiven else { return follow(hasLeader: false) }
-        guard isRepeatable || !isUsedUp else {
+        let isInspected = try isInspected()
+        // A copy may have the marker of its original.
+        guard isInspected || !isUsedUp else {
             return logger.warning(
                 "force-new-cluster is ignored: it has been used on this data directory. Remove it; to use it again, start once without it"
             )
@@ -71,14 +82,15 @@ package struct ForceRequest {
             if DataDirectory.hasData(settings.member.dataDirectory, disk: PosixDisk()) { try useUp() }
             return warnOfQuorum()
         }
-        let outcome = try ForceNewCluster.run(NodeOptions(settings))
-        if !isRepeatable { try useUp() }
+        let outcome = try ForceNewCluster.run(NodeOptions(settings), isInspected: isInspected)
+        try useUp()
         guard let done = outcome else {
             return logger.warning("--force-new-cluster has no effect: the data directory contains no member yet")
         }
         if let loss = done.logLoss {
             logger.error("discarded a damaged part of the log", metadata: ["reason": "\(loss)"])
         }
+        if isInspected { logger.warning("this copy keeps its revisions, so it must not replace the cluster") }
         logger.warning(
             "this member continues alone; from now on, start it without --force-new-cluster",
             metadata: [

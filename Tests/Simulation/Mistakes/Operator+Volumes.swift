@@ -60,7 +60,8 @@ extension Simulation {
             }
             let forced = ForcedCluster(
                 member.backend.state.meta, members: member.backend.state.members, survivor: settings(of: member),
-                lastIndex: log.lastIndex, hasLostEntries: opened.loss != nil, id: hostRandom.next(),
+                lastIndex: log.lastIndex, hasLostEntries: opened.loss != nil, keepsRevision: false,
+                id: hostRandom.next(),
                 time: wallClockMicroseconds)
             member.backend.state.apply(forced.changes)
             member.isTampered = true

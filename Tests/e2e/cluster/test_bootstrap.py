@@ -67,20 +67,23 @@ def test_the_own_host_may_be_spelled_in_two_ways(tmp_path, binary):
     member.start().stop()
 
 
-def test_force_new_cluster_in_a_variable_works_once_for_a_data_directory(tmp_path, binary):
+@pytest.mark.parametrize("flags, variables", [(["--force-new-cluster"], {}), ([], {"ETCD_FORCE_NEW_CLUSTER": "true"})],
+                         ids=["flag", "variable"])
+def test_force_new_cluster_works_once_until_the_member_has_started_without_it(tmp_path, binary, flags, variables):
     member = Server(tmp_path).start()
+    usual = member.env
+
+    def restart(is_forced):
+        member.stop()
+        member.flags, member.env = (flags, usual | variables) if is_forced else ([], usual)
+        return member_count(member.start())
     add(member, tmp_path / "lost")
-    member.stop()
-    member.env["ETCD_FORCE_NEW_CLUSTER"] = "true"
-    assert member_count(member.start()) == 1
+    assert restart(is_forced=True) == 1
     add(member, tmp_path / "new")
-    member.stop()
-    assert member_count(member.start()) == 2
+    assert restart(is_forced=True) == 2
     assert "force-new-cluster is ignored" in member.log_text()
-    member.stop()
-    del member.env["ETCD_FORCE_NEW_CLUSTER"]
-    member.flags = ["--force-new-cluster"]
-    assert member_count(member.start()) == 1
+    assert restart(is_forced=False) == 2
+    assert restart(is_forced=True) == 1
     member.stop()
 
 

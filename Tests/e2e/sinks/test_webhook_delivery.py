@@ -94,9 +94,19 @@ def test_a_forced_new_cluster_is_a_gap(tmp_path, binary, has_shared_set):
         eventually(lambda: "/config/lost" in hook.keys())
         leader.kill()
         other.kill()
+        hook.close()
         survivor.flags = [*survivor.flags, "--force-new-cluster"]
         survivor.spawn()
-        eventually(lambda: [gap["reason"] for gap in gaps(hook)] == ["restored"], 30)
+        # The receiver is down until the member has restarted without the flag.
+        eventually(survivor.status, 30)
+        survivor.client.put(b"/config/new", b"1")
+        survivor.terminate()
+        survivor.flags.pop()
+        hook.open()
+        survivor.spawn()
+        eventually(lambda: "/config/new" in hook.keys(), 30)
+        assert [gap["reason"] for gap in gaps(hook)] == ["restored"]
+        assert len({event["id"] for event in hook.events}) >= len(set(hook.keys())) + 1
 
 
 def test_a_proxy_gets_the_compressed_requests(tmp_path, binary):

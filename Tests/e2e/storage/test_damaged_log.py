@@ -51,7 +51,7 @@ def test_a_single_member_drops_a_damaged_write_only_when_forced(tmp_path, binary
     member = Server(tmp_path, flags=LATE_DATABASE).start()
     with member.client() as client:
         client.put(b"earlier", b"v")
-        client.put(b"key", VALUE)
+        lost = client.put(b"key", VALUE).header.revision
         member.kill()
     flip_a_bit(member, VALUE)
     status, output = run_to_end(member)
@@ -63,5 +63,6 @@ def test_a_single_member_drops_a_damaged_write_only_when_forced(tmp_path, binary
         assert "discarded a damaged part of the log" in member.log_text()
         with member.client() as client:
             assert client.get(b"earlier") and not client.get(b"key")
+            assert client.put(b"later").header.revision > lost
     finally:
         member.stop()

@@ -245,7 +245,8 @@ def test_a_replay_does_not_silently_drop_a_write_that_compared_a_damaged_value(s
     with single.start().client() as client:
         # The first commit after a start does not wait for the interval. It must not hold the transaction.
         client.put(b"/earlier", b"v")
-        assert client.txn([compare(KEY, "VALUE", "EQUAL", VALUE)], [put_op(b"/acknowledged")]).succeeded
+        skipped = client.txn([compare(KEY, "VALUE", "EQUAL", VALUE)], [put_op(b"/acknowledged")])
+        assert skipped.succeeded
         single.kill()
     assert b"/acknowledged" not in database(single).read_bytes()
     flip(database(single))
@@ -254,6 +255,7 @@ def test_a_replay_does_not_silently_drop_a_write_that_compared_a_damaged_value(s
     single.flags = ["--force-new-cluster"]
     with single.start().client() as client:
         assert client.get(b"/intact").value == b"yes"
+        assert client.put(b"/later").header.revision > skipped.header.revision
 
 
 def test_a_deleted_database_is_noticed(single):

@@ -491,7 +491,7 @@ def test_quorum_lost_for_good(tmp_path, binary):
     with survivor.client() as client:
         header = client.put(b"alone", b"1").header
         assert (header.cluster_id, header.member_id) == (ids.cluster_id, ids.member_id)
-        assert header.revision == last + 1
+        assert header.revision > last + 1_000_000
         assert client.range(b"fill/", b"fill0", count_only=True).count == 100
         assert [m.ID for m in client.call("Cluster.MemberList", linearizable=True).members] == [ids.member_id]
     survivor.stop()
@@ -501,7 +501,7 @@ def test_quorum_lost_for_good(tmp_path, binary):
     trio.members[0].spawn()
     time.sleep(3)
     with survivor.client() as client:
-        assert client.put(b"still", b"1").header.revision == last + 2
+        assert client.put(b"still", b"1").header.revision == header.revision + 1
         assert [m.ID for m in client.call("Cluster.MemberList", linearizable=True).members] == [ids.member_id]
         learner = client.call("Cluster.MemberAdd", peerURLs=["http://127.0.0.1:%d" % free_port()], isLearner=True)
         assert len(learner.members) == 2

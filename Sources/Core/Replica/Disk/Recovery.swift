@@ -115,6 +115,8 @@ package struct Recovered {
             tornTail = opened.tornTail
             logLoss = opened.loss
             kept.voidMembershipChanges(through: machine.forcedMembershipIndex)
+            // The first entry of a restored parent may have raised the revision, on which its later entries depend.
+            if machine.lineage.backupIndex == 0 { kept.voidLineageBeginnings(through: machine.forcedMembershipIndex) }
             if wal.snapshot.index > applied {
                 isStateLost = try !Self.catchUp(
                     machine, with: wal.snapshot, host: host, options: options, mayRepair: membership != nil)
@@ -337,6 +339,15 @@ private struct KeptEntries {
         for position in entries.indices
         where entries[position].index <= index && entries[position].kind == .configChange {
             entries[position].kind = .normal
+            entries[position].data = []
+        }
+    }
+
+    /// The same for the entries that have begun the parent of a forced lineage. They would raise the revision too early, before
+    /// the writes that follow them.
+    mutating func voidLineageBeginnings(through index: LogIndex) {
+        for position in entries.indices
+        where entries[position].index <= index && Command.kind(of: entries[position].data) == .beginLineage {
             entries[position].data = []
         }
     }

@@ -39,8 +39,6 @@ final class EventDeliveries {
     /// The revision at the start. A feed that was activated up to here comes with the data.
     private let firstRevision: Int64
     private var hasBegun = false
-    /// The feeds that have yet to hear of a forced new cluster.
-    private var unaware: Set<String> = []
     private var isStored = false
     private var isStoreBroken = false
     private static let maxClusterEvents = 1_024
@@ -73,7 +71,6 @@ final class EventDeliveries {
         // deliver it.
         origins = FeedOrigins(floor: isFirstRun ? node.store.currentRevision : 0)
         if restore.isNew { parked = parked.mapValues { _ in 1 } }
-        if restore.forced != nil { unaware = Set(parked.keys) }
         // A member that starts without its database gets all of it back.
         if let revision = node.trustedRevision { moveBack(to: revision + 1) }
     }
@@ -171,7 +168,7 @@ final class EventDeliveries {
 
     private func hasMore(_ feed: ChangeFeed) -> Bool {
         feed.record != nil || feed.clusterEvent < nextClusterEvent || hasRevisions(for: feed)
-            || feed.droppedEvents > 0 || unaware.contains(feed.statistics.id)
+            || feed.droppedEvents > 0
     }
 
     /// A member that has started inside an import may have only a part of its newest revision.
@@ -230,13 +227,6 @@ final class EventDeliveries {
     }
 
     private func deliver(to plugins: EventHooks, _ feed: inout ChangeFeed) {
-        // Not earlier, because loading the cluster's set begins all feeds anew.
-        if let gap = restore.forced, unaware.remove(feed.statistics.id) != nil {
-            announceRestore(of: gap, to: &feed)
-            // The history is intact, so the feed keeps its position.
-            let position = feed.durable
-            feed.record?.revision = position
-        }
         if let record = feed.record {
             let outcome = plugins.deliver([record], to: feed.index)
             switch next(&feed, outcome, 1, isRecord: true) {
@@ -266,7 +256,10 @@ final class EventDeliveries {
             }
             return
         }
-        if feed.position.revision == 1, let gap = restore.restored {
+        if feed.position.revision == 1, restore.exists {
+            guard let gap = restore.revisions(node.peerInfo.lineage?.identity ?? Lineage()) else {
+                return feed.pace.pause(now: Instant.now)
+            }
             announceRestore(of: gap, to: &feed)
             feed.position = FeedPosition(revision: gap.upperBound + 1)
             return

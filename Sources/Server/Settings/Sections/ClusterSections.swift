@@ -192,8 +192,8 @@ package struct ClusterSection: SettingsSection {
     package let forcesNewCluster = Setting.boolean(
         "cluster.force-new-cluster", flag: "force-new-cluster",
         """
-        Makes this member the only one of its cluster, after the others are lost for good. As a flag it works at \
-        every start; in a file or a variable, only once, until the member has started without it.
+        Makes this member the only one of its cluster, after the others are lost for good. It works once, until \
+        the member has started without it. It raises the revision if the member may have missed writes.
         """
     ).belonging(to: .member, .startOnly)
     package let strictReconfigurationCheck = Setting.boolean(
