@@ -8,8 +8,10 @@ merges and deletes objects, so a test stops it before it opens one. Tests/Backup
 import itertools
 import os
 import random
+import re
 import shutil
 import signal
+import subprocess
 import threading
 import time
 from datetime import datetime, timezone
@@ -21,7 +23,7 @@ from accounts import FLAGS as CHEAP_HASHES
 from archives import Bucket, age_key, archived_keys, await_revision, backup, changes, restored, windows
 from backup_files import metric
 from cluster import Cluster
-from harness import SERVER_BINARY, Server, eventually, moonctl_binary, run
+from harness import SERVER_BINARY, Server, eventually, free_port, moonctl_binary, run
 from production import Production
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(300)]
@@ -319,6 +321,59 @@ def test_a_forced_member_begins_a_history_that_can_be_restored(tmp_path):
         eventually(survivor.status, 30)
         await_revision(survivor.client.put(b"after", b"1").header.revision, directory)
     assert backup("verify", directory, "--all").stdout.count("ok up to") >= 2
+
+
+@pytest.mark.parametrize("flags", [[], ["--force-new-cluster"]], ids=["as it is", "forced"])
+def test_a_copied_data_directory_stays_out_of_the_archive_until_it_is_allowed(start, tmp_path, flags):
+    directory = tmp_path / "archive"
+    original = start(directory)
+    archived_put(original, directory, b"key")
+    original.stop()
+    objects = sorted(directory.iterdir())
+    (tmp_path / "copy").mkdir()
+    copy = Server(tmp_path / "copy", name="copy" if flags else "m1", flags=[*original.flags, *flags])
+    shutil.copytree(original.data, copy.data)
+    with copy.start().client() as client:
+        client.put(b"test")
+    permission = eventually(lambda: re.search(r"allow-cluster to (\w+) if the cluster has moved", copy.log_text()))[1]
+    copy.stop()
+    assert sorted(directory.iterdir()) == objects
+
+    copy.flags += ["--backup.allow-cluster", permission]
+    archived_put(copy.start(), directory, b"moved")
+    copy.stop()
+
+
+def test_a_member_whose_peer_url_was_updated_goes_on_with_its_backups(start, tmp_path):
+    directory = tmp_path / "archive"
+    server = start(directory)
+    archived_put(server, directory, b"key")
+    server.peer_port = free_port()
+    with server.client() as client:
+        client.call("Cluster.MemberUpdate", ID=server.status().header.member_id, peerURLs=["http://127.0.0.1:%d" % server.peer_port])
+    server.stop()
+    archived_put(server.start(), directory, b"moved")
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
+def test_an_interrupted_restore_leaves_no_decrypted_database(start, tmp_path, number):
+    directory, scratch = tmp_path / "archive", tmp_path / "scratch"
+    server = await_base(start(directory, "--backup.recipients", age_key(tmp_path / "key")))
+    archived_put(server, directory, b"key")
+    server.stop()
+    # The restore hangs in this object, after it has decrypted the base backup.
+    last = changes(directory, server)[-1]
+    last.unlink()
+    os.mkfifo(last)
+    scratch.mkdir()
+    restore = subprocess.Popen([SERVER_BINARY, "backup", "restore", directory, "--identity", tmp_path / "key", "--scratch-dir", scratch,
+                                "--output", scratch / "restored.db"], preexec_fn=lambda: signal.signal(number, signal.SIG_DFL))
+    try:
+        eventually(lambda: list(scratch.glob("*/*")))
+        restore.send_signal(number)
+        assert restore.wait(30) == -number and list(scratch.iterdir()) == []
+    finally:
+        restore.kill()
 
 
 def test_top_shows_the_age_of_the_archive_and_that_it_fails(start, tmp_path):

@@ -145,6 +145,7 @@ final class ArchiveContext: Sendable {
             throw error
         }
         try ArchiveOwnership.check(names, cluster: node.clusterID, allowed: options.allowedCluster)
+        try recordAddresses(names, on: workers)
         plan.options = try settle(names, newest: plan.names.last, on: workers)
         if lostThrough != nil {
             statistics.withLock { $0.failures += 1 }
@@ -178,6 +179,15 @@ final class ArchiveContext: Sendable {
     }
 
     // MARK: Recorded settings
+
+    /// The next scan repeats a write that has failed.
+    private func recordAddresses(_ names: Set<String>, on workers: StoreWorkers) throws {
+        let missing = try view().addresses.unrecorded(
+            in: names, cluster: node.clusterID, allowed: options.allowedCluster)
+        for name in missing where mayWrite {
+            _ = try? workers.run { [store] _ in try store.write(name, for: []) { try $0([]) } }
+        }
+    }
 
     /// Records this member's settings in the archive, and returns those by which it must write and delete.
     private func settle(_ names: Set<String>, newest: BackupName?, on workers: StoreWorkers) throws -> BackupOptions {
@@ -319,8 +329,11 @@ final class ArchiveContext: Sendable {
     /// Removes the unfinished files of an earlier run of this member. Others may be writing theirs just now.
     func removeUnfinished() {
         let own = (node.clusterID, view().writer)
-        try? makeWorkers().run { [store] _ in
+        let addresses = view().addresses
+        try? makeWorkers().run { [store, options] _ in
             let files = try store.list("")
+            // Those of a copy's original have the same names.
+            _ = try addresses.unrecorded(in: Set(files), cluster: own.0, allowed: options.allowedCluster)
             try BackupName.rejectOlderRelease(files, in: store.location)
             for file in files where file.hasSuffix(DirectoryStore.unfinished) {
                 let name = String(file.dropLast(DirectoryStore.unfinished.count))

@@ -1,7 +1,9 @@
 import MoonraftBase
 import MoonraftModuleKit
 import MoonraftReplica
+import MoonraftSettings
 import MoonraftStateMachine
+import MoonraftText
 
 /// What a member knows about its cluster.
 struct BackupView: Sendable {
@@ -19,6 +21,7 @@ struct BackupView: Sendable {
     var writers: Set<UInt32>
     /// The number of the first timeline in the archive. All members of a cluster find the same one.
     var firstTimelineID: UInt32
+    var addresses = ArchiveAddresses()
 
     init(
         member: MemberID, leader: MemberID, voters: [MemberID], learners: [MemberID] = [], reachable: Set<MemberID>,
@@ -48,5 +51,11 @@ extension BackupView {
             voters: members.filter { !$0.isLearner }.map(\.id), learners: members.filter(\.isLearner).map(\.id),
             reachable: Set(member.peers.counters.filter { $0[.isActive] != 0 }.map(\.id)),
             peerInfo: member.peers.peerInfo)
+        let id = member.node.memberID
+        addresses.own = member.settings.configuration.peers.advertise.map(\.description)
+        addresses.others = members.filter { $0.id != id }.flatMap(\.peerURLs)
+        let stored = members.filter { $0.id == id }.flatMap(\.peerURLs)
+        addresses.isAgreed =
+            member.peers.peerInfo.lineage?.identity.cause != .force && addresses.own.contains(where: stored.contains)
     }
 }
