@@ -188,7 +188,7 @@ int json_find(lua_State *L) {
             lua_rawseti(L, -2, i + 1);
         }
     } else {
-        vm_fail(L, "%s at byte %d", s.parser.problem, (int)(s.parser.p - copy) + 1);
+        vm_fail(L, "%s at byte %d", json_problem(&s.parser), (int)(s.parser.p - copy) + 1);
     }
     if (scratch->capacity > MAX_KEPT_BYTES) buffer_free(scratch);
     vm_charge(L, s.parser.values);

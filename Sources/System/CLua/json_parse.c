@@ -283,8 +283,7 @@ static cached_tree *bring_forward(const char *text, size_t count) {
     return cache;
 }
 
-// The cause of an error at a byte that the author of the text cannot see.
-static const char *visible_problem(const json_parser *d) {
+const char *json_problem(const json_parser *d) {
     if (d->is_limit || d->p >= d->end) return d->problem;
     if (memcmp(d->p, "\xEF\xBB\xBF", 3) == 0) return "byte order mark";
     unsigned char byte = (unsigned char)*d->p;
@@ -306,7 +305,7 @@ static int parse(lua_State *L, cached_tree *tree, const char *text, size_t count
     }
     *tree = (cached_tree){nodes, tree->capacity, d.problem ? NULL : copy, count, d.values};
     vm_of(L)->has_met_json_limit = d.is_limit;
-    if (d.problem) vm_fail(L, "%s at byte %d", visible_problem(&d), (int)(d.p - copy) + 1);
+    if (d.problem) vm_fail(L, "%s at byte %d", json_problem(&d), (int)(d.p - copy) + 1);
     return !d.problem;
 }
 

@@ -97,6 +97,9 @@ static inline int json_bad(json_parser *d, const char *problem) {
     return 0;
 }
 
+// The problem of a parser that has failed. It names a byte that the author of the text cannot see.
+const char *json_problem(const json_parser *d);
+
 // Reads the next value, which must not be an array or an object.
 int json_read_scalar(json_parser *d, json_node *node);
 
