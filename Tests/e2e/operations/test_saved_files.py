@@ -111,6 +111,13 @@ def test_the_members_of_a_list_are_trimmed(binary):
                  "--initial-cluster", "a=http://127.0.0.1:1, b=http://127.0.0.1:2")[0] == 0
 
 
+def test_the_options_of_tokens_are_trimmed_and_their_key_may_be_indented(tmp_path, binary):
+    key = Path(Authority(tmp_path).issue("tokens")[1])
+    key.write_bytes(MARK + textwrap.indent(key.read_text(), "  ").encode())
+    code, output = check("--config", configure(tmp_path, '[auth]\ntoken = "jwt, sign-method=ES256, priv-key=tokens.key"\n'))
+    assert code == 0, output
+
+
 @pytest.mark.parametrize("path", ["~/data", "$HOME/data", "/srv/${USER}/data"])
 def test_a_path_for_a_shell_is_rejected(tmp_path, binary, path):
     message = 'member.data-dir: ~ and variables are not expanded in "%s"' % path
@@ -155,12 +162,29 @@ def test_lua_in_another_encoding_is_named_and_loads_if_it_compiles(tmp_path, bin
     assert done.returncode == 1 and "is not UTF-8 text" in done.stdout + done.stderr
 
 
+@pytest.mark.parametrize("encoding, status", [("utf-8-sig", 0), ("utf-16", 1)])
+def test_a_key_set_may_have_a_mark(tmp_path, binary, encoding, status):
+    key = {"kty": "OKP", "crv": "Ed25519", "x": "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}  # RFC 8037
+    (tmp_path / "keys.json").write_bytes(json.dumps({"keys": [key]}).encode(encoding))
+    plugins = Plugins(tmp_path)
+    plugins.write("door", ["init"], "return { init = function(conf) assert(jwt.keys(conf.keys)) end }",
+                  'capabilities = ["jwt"]\n[config.keys]\ntype = "file"\n')
+    code, output = check("--config", plugins.bind('[[plugin]]\nname = "door"\nconfig.keys = "keys.json"\n'))
+    assert code == status and ("not UTF-8 text" in output) == (status == 1), output
+
+
 def test_a_schema_may_have_a_mark_and_a_value_is_told_about_its_own(start, tmp_path):
     (tmp_path / "schema.json").write_bytes(MARK + b'{"required": ["name"]}\r\n')
     with start(configure(tmp_path, WITH_SCHEMA)).client() as client:
         client.put(b"/svc/a", b'{"name": 1}')
         assert "/name is missing" in failure(client.put, b"/svc/a", b"{}")[1]
         assert "byte order mark at byte 1" in failure(client.put, b"/svc/a", MARK + b'{"name": 1}')[1]
+
+
+def test_the_reader_of_indexes_names_a_mark_too(tmp_path, binary):
+    plugins = Plugins(tmp_path)
+    plugins.write("finder", ["init"], 'return { init = function() return false, select(2, json.find("\\u{FEFF}{}", "a")) end }')
+    assert "byte order mark at byte 1" in check("--config", plugins.bind('[[plugin]]\nname = "finder"\n'))[1]
 
 
 @pytest.mark.parametrize("content, status, message", [

@@ -5,6 +5,7 @@ import MoonraftBase
 import MoonraftLogging
 import MoonraftNode
 import MoonraftPluginRuntime
+import MoonraftText
 
 package struct AuthSection: SettingsSection {
     package let summary = "Logins of the users that \"etcdctl user add\" creates, once authentication is on."
@@ -17,8 +18,8 @@ package struct AuthSection: SettingsSection {
         any change of users or roles invalidates it.
         """
     ).belonging(to: .cluster, .restart).withPaths { text, resolve in
-        text.split(separator: ",", omittingEmptySubsequences: false).map { option in
-            guard let name = ["priv-key=", "pub-key="].first(where: option.hasPrefix) else { return String(option) }
+        SettingText.list(text).map { option in
+            guard let name = ["priv-key=", "pub-key="].first(where: option.hasPrefix) else { return option }
             return name + resolve(String(option.dropFirst(name.count)))
         }.joined(separator: ",")
     }
