@@ -154,8 +154,8 @@ test("messages show no key or value that the rules hide", function(t)
   local p = log_of(t, { key_hash = { "/person/" }, rules = {
     { level = "full", denied = true }, { level = "keys", prefixes = { "/secrets/" } }, { level = "metadata", prefixes = { "/names/" } },
   } })
-  local function shown(key, message)
-    p:audit(put(key, { allowed = false, code = 3, message = message, value = '{"pin":"hunter2"}' }))
+  local function shown(key, message, value)
+    p:audit(put(key, { allowed = false, code = 3, message = message, value = value or '{"pin":"hunter2"}' }))
     local all = records(p)
     return all[#all].message
   end
@@ -163,6 +163,8 @@ test("messages show no key or value that the rules hide", function(t)
   t.equal(shown("/names/ann marie", "ann marie is taken"), "<key> is taken")
   t.equal(shown("/orders/1", "/orders/1: /person/4711 and /names/bob are missing"), "/orders/1: <key> and <key> are missing")
   t.equal(shown("/secrets/a", "/secrets/a: hunter2 is too short"), "/secrets/a: <value> is too short")
+  t.equal(shown("/names/al", "al is already there"), "<key> is already there")
+  t.equal(shown("/secrets/a", "123 is below 1234", "123"), "<value> is below 1234")
   t.equal(shown("/open/a", "/open/a: hunter2 is too short"), "/open/a: hunter2 is too short")
   t.equal(shown("/person/denied", "etcdserver: permission denied"), "etcdserver: permission denied")
 end)

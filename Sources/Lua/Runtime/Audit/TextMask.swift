@@ -34,10 +34,12 @@ struct TextMask {
         var found = SecretText(Array(text.utf8))
         // One search for all, because a request can have thousands of operations.
         found.findChunks(of: Array(keys.joined(separator: [0])))
+        found.findShortWords(keys.compactMap { $0.split(separator: UInt8(ascii: "/")).last })
         for prefix in prefixes { found.findWords(beginningWith: prefix) }
         let withoutKeys = found.replaced(by: "<key>") ?? Array(text.utf8)
         found = SecretText(withoutKeys)
         found.findChunks(of: Array(values.joined(separator: [0])))
+        found.findShortWords(values.map { $0[...] })
         return String(decoding: found.replaced ?? withoutKeys, as: UTF8.self)
     }
 }

@@ -80,6 +80,15 @@ struct SecretText {
         }
     }
 
+    /// Finds the values that are too short for ``findChunks(of:)``, where they are a word of their own.
+    mutating func findShortWords(_ values: some Sequence<ArraySlice<UInt8>>) {
+        let short = Set(values.filter { $0.count < Self.shortestChunk })
+        if short.isEmpty { return }
+        for word in text.split(whereSeparator: { $0 < 0x80 && isalnum(Int32($0)) == 0 }) where short.contains(word) {
+            mark(word.indices)
+        }
+    }
+
     /// Finds each occurrence of the prefix, up to the next space or double quote.
     mutating func findWords(beginningWith prefix: [UInt8]) {
         var from = 0
