@@ -139,7 +139,7 @@ package struct PluginManifest: Sendable {
         }
         capabilities = addsWrites ? listed.union([.kvWrite]) : listed
         switch try reader.string("reads") {
-        case nil: tracksReads = addsWrites
+        case nil: tracksReads = addsWrites || listed.contains(.kvRead)
         case "tracked"?: tracksReads = true
         case "untracked"?: tracksReads = false
         case let other?: throw reader.error("reads", "expected \"tracked\" or \"untracked\", found \"\(other)\"")
