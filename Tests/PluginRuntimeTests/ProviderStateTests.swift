@@ -67,6 +67,15 @@ struct ProviderStateTests {
         #expect(bench.ask("/a") == "cached")
     }
 
+    @Test(arguments: [(0, 0, "call"), (2, 1, "queued or shared"), (2, 2, "call")])
+    func aRequestJoinsARunningCallOnlyIfItsResponseMayBeThatOld(cache: Int, age: Int, expected: String) {
+        var bench = Bench(cache: .seconds(cache))
+        #expect([bench.ask("/a"), bench.ask("/a")] == ["call", "queued or shared"])
+        _ = bench.state.nextJob(now: bench.now)
+        bench.now = bench.now + .seconds(age)
+        #expect(bench.ask("/a") == expected)
+    }
+
     @Test func requestsWithOtherCredentialsAreNotEqual() {
         var bench = Bench()
         let requests = ["ann", "bob"].map { token in

@@ -33,7 +33,10 @@ struct ProviderState {
     private var cached: Deque<ProviderRequest> = []
     private var cacheBytes = 0
     /// The calls that are queued or running, and how many requests have joined each.
-    private var calls: [ProviderRequest: (call: ProviderCall, requests: Int)] = [:]
+    private var calls: [ObjectIdentifier: (call: ProviderCall, requests: Int)] = [:]
+    /// The newest of these calls for each request, and until when others may join it. Once it has begun, its response
+    /// is as old as one from the cache.
+    private var newest: [ProviderRequest: (call: ProviderCall, joinableUntil: Instant?)] = [:]
     private var queue: Deque<Job> = []
     private var connections = 0
     private(set) var waitingRequests = 0
@@ -64,12 +67,13 @@ struct ProviderState {
         }
         guard waitingRequests < Self.maxWaitingRequests else { return .finished(.failure(ProviderFailure(.busy))) }
         waitingRequests += 1
-        if let equal = calls[request] {
-            calls[request]?.requests += 1
+        if let equal = newest[request], equal.joinableUntil.map({ now < $0 }) ?? true {
+            calls[ObjectIdentifier(equal.call)]?.requests += 1
             return .waiting(equal.call, needsConnection: false)
         }
         let call = ProviderCall(deadline: now + options.timeout)
-        calls[request] = (call, 1)
+        calls[ObjectIdentifier(call)] = (call, 1)
+        newest[request] = (call, nil)
         queue.append(Job(request: request, call: call, isProbe: isProbe))
         if isProbe { isProbing = true }
         let needsConnection = connections < options.maxConnections
@@ -83,6 +87,7 @@ struct ProviderState {
             connections -= 1
             return nil
         }
+        newest[job.request]?.joinableUntil = now + options.cacheTime
         if isPaused(job.request) && !job.isProbe { return (job, ProviderFailure(.paused)) }
         // Under overload every call would otherwise begin just before its deadline, and none would succeed.
         return (job, job.call.deadline < now + options.timeout / 2 ? ProviderFailure(.busy) : nil)
@@ -90,7 +95,8 @@ struct ProviderState {
 
     /// - Returns: the result for the waiting requests.
     mutating func finish(_ job: Job, with result: ProviderResult, now: Instant) -> ProviderResult {
-        waitingRequests -= calls.removeValue(forKey: job.request)?.requests ?? 0
+        waitingRequests -= calls.removeValue(forKey: ObjectIdentifier(job.call))?.requests ?? 0
+        if newest[job.request]?.call === job.call { newest[job.request] = nil }
         if job.isProbe { isProbing = false }
         switch result {
         case .success(var response):
@@ -127,7 +133,7 @@ struct ProviderState {
 
     private mutating func keep(_ response: ProviderResponse, to request: ProviderRequest, now: Instant) {
         let bytes = Self.bytes(request, response)
-        // This also removes an earlier response to the same request, because only its expiry has led to a new call.
+        // This also removes an earlier response to the same request, unless it is still valid.
         while let oldest = cached.first, let old = cache[oldest],
             old.expiry <= now || cacheBytes + bytes > Self.maxCacheBytes
         {
