@@ -91,3 +91,16 @@ def test_an_index_over_keys_of_clients_stops_at_a_start_and_deletes_nothing(memb
         client.delete(b"/orders/", b"/orders0")
         await_index(member, "/orders/")
         assert "are derived" in failure(client.put, b"/orders/new", b"more")[1]
+
+
+def test_a_unique_field_over_keys_of_clients_rejects_new_values_until_they_are_deleted(member):
+    member.stop()
+    member.plugins.bind((INDEX % ("cities", "/orders/")).replace("{", '{ kind = "unique",'))
+    member.start()
+    with member.client() as client:
+        assert OCCUPIED in failure(client.put, b"/users/bob", b'{"city": "oslo"}')[1]
+        client.put(b"/users/ann", b'{"city": "oslo", "age": 30}')
+        client.delete(b"/orders/", b"/orders0")
+        await_index(member, "/orders/")
+        assert "is in use" in failure(client.put, b"/users/bob", b'{"city": "oslo"}')[1]
+        client.put(b"/users/bob", b'{"city": "rome"}')

@@ -43,11 +43,13 @@ extension Derivation {
     /// Why its job must not run; nil unless a prefix has keys of clients.
     package func obstacle(in table: TimerTable, _ store: MVCCStore) -> JobState.Finding? {
         occupiedPrefix(in: table) { store.total(below: $0).keys }.map { prefix in
-            JobState.Finding(
-                key: prefix,
-                text: "the derived prefix \"\(HookScope.shown(prefix))\" has keys that the plugin has not written; "
-                    + "choose another prefix, or delete them")
+            JobState.Finding(key: prefix, text: Self.obstacleText(prefix))
         }
+    }
+
+    static func obstacleText(_ prefix: [UInt8]) -> String {
+        "the derived prefix \"\(HookScope.shown(prefix))\" has keys that the plugin has not written; "
+            + "choose another prefix, or delete them"
     }
 
     /// What must still hold when a run begins and claims its prefixes. Call it before ``obstacle(in:_:)``.

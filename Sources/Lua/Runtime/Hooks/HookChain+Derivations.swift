@@ -36,14 +36,16 @@ extension HookChain {
         return nil
     }
 
-    /// The derived prefixes of a plugin that its jobs have not claimed. Nil if one has keys: the plugin's hook must not run
-    /// then, because it would take them for its own.
-    func unclaimedPrefixes(of plugin: LoadedPlugin) -> [[UInt8]]? {
+    /// The derived prefixes of a plugin that its jobs have not claimed. Its hook still decides, but writes nothing there.
+    func unclaimedPrefixes(of plugin: LoadedPlugin) -> [[UInt8]] {
         guard !plugin.derived.isEmpty, let store = scope.storeView else { return [] }
-        let unclaimed = set.derivations.filter { $0.plugin == plugin.id }.flatMap(store.unclaimedPrefixes)
-        guard unclaimed.contains(where: store.hasKeys) else { return unclaimed }
-        resumed = nil
-        return nil
+        return set.derivations.filter { $0.plugin == plugin.id }.flatMap(store.unclaimedPrefixes)
+    }
+
+    /// The end of a rejection, if waiting for the job will not help; otherwise empty.
+    func obstacle(among unclaimed: [[UInt8]]) -> String {
+        unclaimed.first { scope.storeView?.hasKeys(below: $0) == true }.map { " (\(Derivation.obstacleText($0)))" }
+            ?? ""
     }
 }
 

@@ -347,7 +347,7 @@ package final class HookChain {
             scope.request.ops = link.plugin.readsOfSnapshot
             scope.showOps()
         }
-        guard let unclaimed = hook == .admitMutate ? unclaimedPrefixes(of: link.plugin) : [] else { return nil }
+        let unclaimed = hook == .admitMutate ? unclaimedPrefixes(of: link.plugin) : []
         if link.isOpen && skipsSwitchedOff(hook, link) { return nil }
         if var replay = resumed.take() {
             replay.restart()
@@ -399,7 +399,7 @@ package final class HookChain {
             let result = hook == .admitMutate ? try callAfterEarlierScripts(link) : try call(hook, link)
             if case .stopped = result { return nil }
             if link.isOpen, link.breaker.succeeded() { link.plugin.noteSwitchedOn(hook) }
-            if case .rejected = result { return try rejection(by: hook, link.vm) }
+            if case .rejected = result { return try rejection(by: hook, link.vm, adding: obstacle(among: unclaimed)) }
             // A job can claim only an empty prefix. Its first run makes up for these writes.
             for prefix in unclaimed { scope.notes.added.removeAll { $0.key.starts(with: prefix) } }
             if !scope.notes.added.isEmpty { appendAddedWrites() }
@@ -489,7 +489,9 @@ extension HookChain {
         return "\(summary): its budget of \(failure.kind.name) is spent"
     }
 
-    private func rejection(by hook: PluginHook, _ vm: PluginVM) throws(PluginVM.Failure) -> HookOutcome {
+    private func rejection(by hook: PluginHook, _ vm: PluginVM, adding note: String) throws(PluginVM.Failure)
+        -> HookOutcome
+    {
         let reason = vm.rejectionMessage.isEmpty ? "denied" : scope.withoutValues(vm.rejectionMessage)
         var code = RPCCode.invalidArgument
         if hook != .authz && !vm.rejectionCode.isEmpty {
@@ -501,7 +503,7 @@ extension HookChain {
             }
             code = known
         }
-        return .rejected(reason: reason, code: code)
+        return .rejected(reason: reason + note, code: code)
     }
 
     func note(

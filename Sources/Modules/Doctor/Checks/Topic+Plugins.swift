@@ -162,7 +162,7 @@ extension Topic {
                 Check(
                     name: "derived-not-ready", severity: .warning,
                     advice:
-                        "The leader rebuilds them. If that does not end, see whether the job fails or begins again.",
+                        "The leader rebuilds them, unless the prefix has keys that the plugin has not written. Then delete those. Otherwise see whether the job fails or begins again.",
                     command: "moonctl plugin status",
                     leadsTo: [.pluginRejects], followsFrom: [.pluginFails, .noLeader, .noSpace],
                     detector: .anyMember { member in
