@@ -56,7 +56,7 @@ enum ReferenceLists {
     private static var request: String {
         let operations = [
             ["`#req`, `req:op(i)`, `req:ops()`", "number of ops, op `i` from 1, all ops"],
-            ["`req.kind`, `req.key`, `req.range_end`, `req.value`, `req.value_size`", "fields of the first op"],
+            ["`req.kind`, `req.key`, `req.range_end`, `req.value`, `req.value_size`", "fields of the only op"],
         ]
         return table(["Field", "Meaning"], RequestField.all.map { ["`req.\($0.name)`", $0.summary] } + operations)
     }

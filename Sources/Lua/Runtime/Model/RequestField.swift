@@ -15,7 +15,7 @@ extension PluginRequest {
         table.row(
             revision,
             RequestField("revision", "integer", "of a compact: the revision; of a range: the requested revision"))
-        table.row(lease, RequestField("lease", "integer", "of lease calls, or of the first op if that is a put"))
+        table.row(lease, RequestField("lease", "integer", "of lease calls, or of a single put"))
         table.row(isWrite, RequestField("write", "boolean", "true if the call changes anything"))
         table.row(ttl, RequestField("ttl", "integer", "of lease calls") { $0.ttl = $1.integer ?? 0 })
         table.row(
