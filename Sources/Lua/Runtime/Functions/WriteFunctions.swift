@@ -36,8 +36,33 @@ enum WriteFunctions {
             throw scope.refuse("it writes outside the prefixes in its manifest", detail: HookScope.shown(op.key))
         }
         op.author = author
+        if isPut, keepsLease(op, call.any(first + 2), context) {
+            guard let lease = presentLease(of: op.key, context) else { return moonraft_vm_stop(call.vm) }
+            op.lease = lease
+        }
         try append(op, to: scope)
         call.charge(20 + (op.key.count + op.value.count) / 64)
+    }
+
+    /// A job or a timer that rewrites a client's key must not make it permanent by accident.
+    private static func keepsLease(_ put: PluginOp, _ options: LuaValue, _ context: VMContext) -> Bool {
+        guard let hook = context.scope.script?.hook, hook != .procedure else { return false }
+        return options["lease"] == nil && put.ttl == 0
+            && !context.plugin.derived.contains { put.key.starts(with: $0.prefix) }
+    }
+
+    /// 0 for none. Nil if the script must wait until other writes are applied.
+    private static func presentLease(of key: [UInt8], _ context: VMContext) -> Int64? {
+        guard let view = context.scope.storeView else { return 0 }
+        var store = context.scope.trackedStore(view, for: context.plugin)
+        // A script that rewrites a key has a tracked read of it already.
+        store.reader = nil
+        store.ownWrites = []
+        guard let pairs = try? store.range(key, [], limit: 1, keysOnly: true).keys, pairs.first?.isPending != true
+        else {
+            return nil
+        }
+        return pairs.first?.lease ?? 0
     }
 
     private static func append(_ op: PluginOp, to scope: HookScope) throws(HostError) {
