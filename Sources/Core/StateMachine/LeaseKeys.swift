@@ -27,8 +27,11 @@ package struct LeaseKeys: Equatable, Sendable {
     /// The keys that the user of the query must be allowed to write in order to use the lease.
     package var guarded: List
     package var revision: Int64
+    /// Empty if the lease has none.
+    package var owner: String
 
-    package init(attached: List, guarded: List, revision: Int64) {
+    package init(attached: List, guarded: List, revision: Int64, owner: String = "") {
+        self.owner = owner
         self.attached = attached
         self.guarded = guarded
         self.revision = revision
@@ -45,6 +48,6 @@ extension StateMachine {
             lease.isShared
             ? LeaseKeys.List()
             : lease.scriptKeys.groups.isEmpty ? attached : .init(lease.guardedKeys(for: AuthName(user)), atMost: limit)
-        return LeaseKeys(attached: attached, guarded: guarded, revision: store.currentRevision)
+        return LeaseKeys(attached: attached, guarded: guarded, revision: store.currentRevision, owner: lease.owner.text)
     }
 }

@@ -178,7 +178,7 @@ package enum LuaTypes {
         ---@alias moonraft.condition {key: string?, range_end: string?, prefix: string?, exists: boolean?, value: string?, version: integer?, create_revision: integer?, mod_revision: integer?, lease: integer?, result: "="|"!="|">"|"<"|nil, max_keys: integer?, min_keys: integer?, oldest: string?, max_bytes: integer?, max_deleted: integer?, max_ttl: integer?}
         ---@alias moonraft.requirement moonraft.condition|{any: moonraft.condition[]?, text: string, code: moonraft.code?}
         ---@alias moonraft.order \(names(PluginOrder.allCases.map(\.rawValue)))
-        ---@alias moonraft.lease {ttl: integer, remaining: integer, key_count: integer, keys: string[]?}
+        ---@alias moonraft.lease {ttl: integer, remaining: integer, key_count: integer, keys: string[]?, owner: string?}
         ---@alias moonraft.date {year: integer, month: integer, day: integer, hour: integer, min: integer, sec: integer, wday: integer, yday: integer, isdst: boolean, weekday: "monday"|"tuesday"|"wednesday"|"thursday"|"friday"|"saturday"|"sunday", offset: integer}
         ---@alias moonraft.protobuf_type "int32"|"int64"|"uint32"|"uint64"|"sint32"|"sint64"|"bool"|"enum"|"fixed32"|"sfixed32"|"float"|"fixed64"|"sfixed64"|"double"|"string"|"bytes"|"message"
         ---@alias moonraft.provider_options {query: table?, headers: table?, bearer: string|moonraft.secret|nil, form: table?, text: boolean?}

@@ -105,12 +105,13 @@ extension Admission {
             resume(nil)
         }
         context.keys(ofLease: id, atMost: PluginRequest.maxLeaseKeys) { [context] result in
-            let keys: LeaseKeys.List
+            let lease: LeaseKeys
             switch result {
-            case .success(let known?): keys = known.attached
+            case .success(let known?): lease = known
             case .success(nil): return found(nil)
             case .failure(let status): return resume(status)
             }
+            let keys = lease.attached
             let query = PendingQuery<LeaseStatus?>(loopIndex: context.loop.index) { response in
                 switch response {
                 case .success(let status):
@@ -118,7 +119,7 @@ extension Admission {
                         status.map {
                             PluginLease(
                                 ttl: $0.grantedTTLSeconds, remaining: $0.remainingSeconds ?? 0, keyCount: keys.count,
-                                keys: keys.isComplete ? keys.keys : nil)
+                                keys: keys.isComplete ? keys.keys : nil, owner: lease.owner)
                         })
                 case .failure(let error): resume(RPCStatus(error))
                 }

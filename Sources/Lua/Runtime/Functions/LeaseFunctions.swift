@@ -25,6 +25,7 @@ enum LeaseFunctions {
                 ("key_count", .integer(Int64(lease.keyCount))),
             ]
             if let keys = lease.keys { pairs.append(("keys", .array(keys.map { .string($0) }))) }
+            if !lease.owner.isEmpty { pairs.append(("owner", .text(lease.owner))) }
             call.push(.table(pairs))
         }
     }

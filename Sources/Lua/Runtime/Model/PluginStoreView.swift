@@ -81,8 +81,11 @@ package struct PluginLease: Sendable, Equatable {
     package var keyCount: Int
     /// Nil if there are more than ``PluginRequest/maxLeaseKeys``.
     package var keys: [[UInt8]]?
+    /// The user of the cluster who has granted it, or empty.
+    package var owner: String
 
-    package init(ttl: Int64, remaining: Int64, keyCount: Int, keys: [[UInt8]]?) {
+    package init(ttl: Int64, remaining: Int64, keyCount: Int, keys: [[UInt8]]?, owner: String = "") {
+        self.owner = owner
         self.ttl = ttl
         self.remaining = remaining
         self.keyCount = keyCount

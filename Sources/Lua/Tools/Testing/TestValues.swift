@@ -192,7 +192,8 @@ enum TestValues {
         guard let ttl = value["ttl"]?.integer else { return nil }
         let keys = (value["keys"]?.items ?? []).compactMap(\.bytes)
         return PluginLease(
-            ttl: ttl, remaining: value["remaining"]?.integer ?? ttl, keyCount: keys.count, keys: keys)
+            ttl: ttl, remaining: value["remaining"]?.integer ?? ttl, keyCount: keys.count, keys: keys,
+            owner: value["owner"]?.string ?? "")
     }
 
     static func event(_ value: LuaValue, number: Int, now: Double) throws(HostError) -> HookEvent {
