@@ -195,6 +195,7 @@ tests:
       - {series: 'moonraft_database_repairs_total{job="moonraft",instance="a:2379"}', values: '0x10 1x290'}
       - {series: 'moonraft_tls_certificate_expiry_seconds{job="moonraft",instance="a:2379",name="a",file="cert-file"}', values: '87600x300'}
       - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="input-unusable"}', values: '1x300'}
+      - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="binding-mistake"}', values: '1x300'}
       - {series: 'moonraft_check_failing{job="moonraft",instance="a:2379",check="data-directory-missing"}', values: '1x300'}
       - {series: 'moonraft_log_lines_dropped_total{job="moonraft",instance="a:2379"}', values: '0+3x300'}
     alert_rule_test:
@@ -233,6 +234,13 @@ tests:
             exp_annotations:
               runbook_url: docs/operating/runbook.md#a-file-or-a-host-name-cannot-be-used
               summary: "a:2379 cannot use a new certificate, secret or address."
+      - eval_time: 20m
+        alertname: MoonraftBindingMistake
+        exp_alerts:
+          - exp_labels: {check: "binding-mistake", instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#a-binding-has-a-mistake
+              summary: "A policy on a:2379 has a hole."
       - eval_time: 20m
         alertname: MoonraftDataDirectoryMissing
         exp_alerts:

@@ -7,7 +7,21 @@ local sinks = {}
 
 local M = { audit = hook.records }
 
+local function check_prefixes(key, prefixes)
+  for i, prefix in ipairs(prefixes or {}) do hook.check_prefix(("%s[%d]"):format(key, i), prefix) end
+end
+
+local function report_mistakes(name, rule)
+  check_prefixes(name .. ".prefixes", rule.prefixes)
+  local callers = (rule.users or rule.roles) and #(rule.users or {}) + #(rule.roles or {})
+  if callers == 0 or rule.prefixes and #rule.prefixes == 0 or rule.rpcs and #rule.rpcs == 0 then
+    hook.mistake(name, "an empty list matches no request; leave it out to match all")
+  end
+end
+
 function M.init(conf)
+  check_prefixes("key_hash", conf.key_hash)
+  for i, rule in ipairs(conf.rules) do report_mistakes(("rules[%d]"):format(i), rule) end
   if conf.path ~= "" then
     sinks[#sinks + 1] = sink.open{
       path = conf.path, max_bytes = conf.max_bytes, max_age = conf.max_age, max_files = conf.max_files,

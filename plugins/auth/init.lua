@@ -57,17 +57,33 @@ local function pattern_in(rule)
   end
 end
 
+local function report_mistakes(name, rule)
+  hook.check_prefix(name .. ".prefix", rule.prefix, rule.access:find("^deny") ~= nil)
+  if (rule.users or rule.roles) and #(rule.users or {}) + #(rule.roles or {}) == 0 then
+    hook.mistake(name .. (rule.users and ".users" or ".roles"), "it names nobody; leave it out to match every caller")
+  end
+end
+
+local function maps_roles(conf)
+  for _, issuer in ipairs(conf.jwt) do
+    if issuer.group_roles or issuer.user_roles then return true end
+  end
+  return conf.spiffe_roles ~= nil
+end
+
 local M = { authn = identity.authn }
 
 function M.init(conf)
   rules = conf.rules
   for i, rule in ipairs(rules) do
+    report_mistakes(("rules[%d]"):format(i), rule)
     local list, name = pattern_in(rule)
     if list then return false, ('rules[%d].%s: %q can never match: the only pattern is "*" in users'):format(i, list, name) end
   end
   base = { named = conf.default == "allow", anonymous = conf.anonymous == "allow" }
   for _, call in ipairs(conf.open_calls) do open_calls[call] = true end
   if #rules == 0 and base.named and base.anonymous then hook.skip("authz") end
+  if base.named and not base.anonymous and maps_roles(conf) then hook.cluster_roles() end
   hook.pure("authz")
   return identity.init(conf)
 end

@@ -7,6 +7,8 @@ function M.init(configuration)
   keeper = (conf.kind == "count" or conf.kind == "sum") and totals or entries
   if conf.by and conf.by_segment then return false, "set by or by_segment, not both" end
   if keeper == entries and not conf.by and not conf.by_segment then return false, "an index needs by or by_segment" end
+  local has_secrets = hook.check_prefix("source", conf.source)
+  if has_secrets and conf.by then hook.mistake("by", "the source is secret, and the keys of the index would show this field") end
   if conf.sum and conf.kind ~= "sum" then return false, 'sum needs kind = "sum"' end
 end
 

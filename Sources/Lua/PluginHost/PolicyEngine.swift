@@ -131,7 +131,10 @@ package final class PolicyEngine: Sendable {
                 if let stall = thread.watchdog.stall { throw PluginError(message: stall) }
                 let loaded = try load(own, shared: shared, newSecrets: newSecrets)
                 // A set that the cluster has activated must load in any case.
-                if shared == nil { try checkDerivedPrefixes(of: loaded) }
+                if shared == nil {
+                    try checkDerivedPrefixes(of: loaded)
+                    try checkMistakes(of: loaded)
+                }
                 // The new set can open its sinks only after the old one has closed them. So the plugin thread switches
                 // first, and switches back if that fails.
                 //
@@ -241,6 +244,19 @@ package final class PolicyEngine: Sendable {
             throw PluginError(
                 location: loaded.set[new.plugin]?.binding.location,
                 message: "plugin \"\(new.plugin)\": \(obstacle.text)")
+        }
+    }
+
+    /// The mistakes of the plugins in use.
+    package var mistakes: [BindingMistake] { holder.current.mistakes(hasUsers: hasUsers) }
+
+    private var hasUsers: Bool { node.auth.isEnabled || node.status.requiresAuthentication.load(ordering: .relaxed) }
+
+    /// Rejects a new mistake. One that is in force already must not block other changes.
+    func checkMistakes(of loaded: Loaded) throws(PluginError) {
+        let known = loaded.previous.mistakes(hasUsers: hasUsers)
+        for mistake in loaded.set.mistakes(hasUsers: hasUsers) where !known.contains(where: mistake.repeats) {
+            throw mistake.error
         }
     }
 

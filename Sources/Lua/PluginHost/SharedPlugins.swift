@@ -246,6 +246,8 @@ package final class SharedPlugins: Sendable {
                 let shared = try SharedBindings(cluster, activation: pending.id, set: pending.set)
                 let loaded = try owner.engine.load(shared: shared)
                 try owner.engine.checkDerivedPrefixes(of: loaded)
+                // The way back to a set that has been active stays open.
+                if !cluster.history.contains(pending.set) { try owner.engine.checkMistakes(of: loaded) }
                 try owner.engine.tryOut(shared)
                 let directory = owner.node.options.dataDirectory + "/plugin-tests"
                 // These passed their tests before they became active. After an upgrade, a test that expects the old wording

@@ -33,7 +33,8 @@ package enum PluginReports {
             do {
                 let table = try TOMLDocument.parse(text: toml, file: "plugin check")
                 let bindings = try PluginBinding.parse((table["plugin"]?.array ?? []).compactMap(\.table))
-                _ = try PluginSet(bindings: bindings, directory: "", environment: environment)
+                let set = try PluginSet(bindings: bindings, directory: "", environment: environment)
+                if let mistake = set.mistakes().first { throw mistake.error }
             } catch let error as ConfigurationError {
                 throw PluginError(error)
             } catch let error as PluginError where error.rejection != nil && !manifest.config.isEmpty {

@@ -16,11 +16,13 @@ package enum SetCheck {
     /// - Parameters:
     ///   - text: the `[[plugin]]` tables of the set.
     ///   - shadows: the versions that only a shadow runs, by its id.
-    /// - Returns: a warning for each plugin that only the members can check, and for a cycle.
+    ///   - edited: the tables as they are in the operator's file.
+    ///   - pushed: the names of the new packages. A mistake in any other binding that is not edited only causes a warning.
+    /// - Returns: a warning for each plugin that only the members can check, for a cycle and for such a mistake.
     /// - Throws: the first error.
     package static func run(
         _ text: String, packages: [PluginPackage], shadows: [String: PluginPackage] = [:],
-        extensions: PluginExtensions = .init()
+        edited: [PluginBinding] = [], pushed: [String] = [], extensions: PluginExtensions = .init()
     ) throws(Problem) -> [String] {
         let bindings = (try? BindingText.tables(text, file: "").map(\.binding)) ?? []
         var environment = PluginEnvironment(configurationDirectory: "", sinkDirectory: "", extensions: extensions)
@@ -35,7 +37,17 @@ package enum SetCheck {
                 warnings.withLock { $0.append("\(entry.plugin): \(entry.message); here it fails with: \(error)") }
             }
         } catch {
-            throw problem(error, in: bindings)
+            throw problem(error, in: bindings, edited: edited)
+        }
+        for mistake in set.mistakes() {
+            let isNew =
+                edited.contains { $0.id == mistake.plugin }
+                || pushed.contains { $0 == set[mistake.plugin]?.manifest.name }
+            if isNew {
+                throw problem(
+                    PluginError(location: mistake.location, message: mistake.message), in: bindings, edited: edited)
+            }
+            warnings.withLock { $0.append("the binding \"\(mistake.plugin)\": \(mistake.message)") }
         }
         for shadow in bindings where shadow.mode != .off {
             let hasOwnVersion = shadows[shadow.id].map { own in !packages.contains { $0.digest == own.digest } }
@@ -46,13 +58,18 @@ package enum SetCheck {
         return warnings.withLock { $0 } + MutationOrder(set.chain(.admitMutate).map { set.plugins[$0] }).warnings
     }
 
-    /// The operator never sees the merged text of the set, so this names the binding instead of a line.
-    private static func problem(_ error: PluginError, in bindings: [PluginBinding]) -> Problem {
+    /// The operator never sees the merged text of the set, so this names the binding, and the line in the operator's file.
+    private static func problem(_ error: PluginError, in bindings: [PluginBinding], edited: [PluginBinding]) -> Problem
+    {
         guard let place = error.location, place.file == SharedBindings.fileName(set: 0),
             let binding = bindings.last(where: { $0.location.line <= place.line })
         else { return Problem(message: "\(error)", advice: "Correct the package and push its directory again.") }
+        let line = edited.first { $0.id == binding.id }.map {
+            "\($0.location.file):\($0.location.line + place.line - binding.location.line):\(place.column): "
+        }
         return Problem(
-            message: "the binding \"\(binding.id)\": \(error.message)", advice: "Correct it in the file of --bindings.")
+            message: "\(line ?? "")the binding \"\(binding.id)\": \(error.message)",
+            advice: "Correct it in the file of --bindings.")
     }
 
     /// If a shadow cannot differ from its plugin, the operator has probably given the new version to both.

@@ -151,6 +151,7 @@ final class Monitor: Sendable {
         sample.facts = settingsInUse.facts
         sample.facts.usersDifference = member.files.usersDifference.withLock { $0 }
         sample.facts.inputProblems = member.files.problems.withLock { $0 }
+        sample.facts.bindingMistakes = member.plugins?.mistakes.map(\.description) ?? []
         sample.facts.missingData = member.files.missingData.withLock { $0 }
         if observations.contains(where: \.requiresLogin) { sample.facts.openClientURLs = [] }
         let members = member.peers.members

@@ -31,6 +31,14 @@ struct CheckCommand: ParsableCommand {
                 let fields = line.fields.map { " \($0.name)=\($0.value)" }.joined()
                 warn("warning: plugin \(line.plugin): \(line.message)\(fields)")
             }
+            let mistakes = plugins.set.mistakes()
+            if !mistakes.isEmpty {
+                throw ConfigurationError(message: mistakes.map(\.description).joined(separator: "\n"))
+            }
+            // The file may be meant for a cluster that has its users already.
+            for mistake in plugins.mistakesOfNewCluster(loaded.configuration) {
+                print("warning: a new cluster does not start: \(mistake)")
+            }
             do {
                 let peers = try PeerTLS(loaded, logger: nil).problems(at: loaded.configuration.peers.advertise)
                 for problem in try ClientTLS.check(loaded) + peers { print("warning: \(problem)") }

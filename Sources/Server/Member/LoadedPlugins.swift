@@ -2,7 +2,9 @@
 
 import FoundationEssentials
 import Glibc
+import MoonraftDisk
 import MoonraftLogging
+import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftSettings
 import MoonraftTOML
@@ -25,6 +27,11 @@ struct LoadedPlugins {
         environment.keepsState = true
         environment.auditRule = settings.plugins.auditRule
         environment.auditTimeout = settings.plugins.auditTimeout
+        for prefix in settings.plugins.secretPrefixes {
+            if let problem = PrefixText.problem(Array(prefix.utf8)) {
+                throw loaded.failure("plugins.secret-prefixes", problem)
+            }
+        }
         environment.secrets = SecretPrefixes(settings.plugins.secretPrefixes)
         environment.idPrefix = PluginEnvironment.idPrefix(ofMember: settings.member.name)
         environment.openSinksOfAllKinds()
@@ -38,6 +45,14 @@ struct LoadedPlugins {
             bindings.isEmpty
             ? PluginSet(environment: environment)
             : try PluginSet(bindings: bindings, directory: directory, environment: environment)
+    }
+
+    /// The mistakes that stop the start. A member that has data, or joins a cluster, may have these plugins in force already.
+    func mistakesOfNewCluster(_ settings: NodeConfiguration) -> [BindingMistake] {
+        let hasData = DataDirectory.hasData(settings.member.dataDirectory, disk: PosixDisk())
+        if hasData || NodeOptions(settings).joinsExisting { return [] }
+        let file = settings.auth.usersFile
+        return set.mistakes(hasUsers: !file.isEmpty && (try? DeclaredUsers.read(file))?.isEnabled == true)
     }
 
     static func directory(of file: String) -> String {

@@ -66,7 +66,9 @@ struct PluginDraftCommand: ParsableCommand {
             warnings += try draft.shadowWarnings(active: state.sets.first { $0.number == state.active })
         }
         let set = try draft.finished()
-        return .set(Data(try set.serializedBytes() as [UInt8]), warnings: try draft.check(set) + warnings)
+        return .set(
+            Data(try set.serializedBytes() as [UInt8]), warnings: try draft.check(set) + warnings,
+            changes: draft.changes(set, state))
     }
 }
 

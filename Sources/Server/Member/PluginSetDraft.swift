@@ -23,8 +23,8 @@ struct PluginSetDraft {
     private var entries: [Moonraftpb_PluginPackage]
     /// The packages from this machine.
     private var local: [PluginPackage] = []
-    /// The ids of the tables in `--bindings`.
-    private let changedIDs: [String]
+    /// The tables in `--bindings`.
+    private let edited: [PluginBinding]
 
     var bindings: [PluginBinding] { tables.map(\.binding) }
 
@@ -35,7 +35,7 @@ struct PluginSetDraft {
         let changes = try Self.parse(request.bindings, file: request.bindingsFile, beside: old)
         inherited = request.inherited
         entries = base?.packages ?? []
-        changedIDs = changes.map(\.binding.id)
+        edited = changes.map(\.binding)
         tables = try Self.parse(BindingText.merge(old, changes: changes, packages: []))
     }
 
@@ -101,7 +101,7 @@ struct PluginSetDraft {
             throw Problem("the shadows of \(name) run different versions; name one of them by its id")
         }
         let promoted = bindings.filter { ownEntry(of: $0)?.digest == version.digest }
-        for shadow in promoted where !changedIDs.contains(shadow.shadowOf ?? "") {
+        for shadow in promoted where !edited.contains(where: { $0.id == shadow.shadowOf }) {
             // Without these, the plugin would not decide as its shadow has.
             guard let key = ["config", "match", "budget"].first(where: { shadow.table[$0] != nil }) else { continue }
             throw Problem(
@@ -192,10 +192,17 @@ struct PluginSetDraft {
         }
         do throws(SetCheck.Problem) {
             return try SetCheck.run(
-                set.bindings, packages: common, shadows: shadows, extensions: Program.pluginExtensions)
+                set.bindings, packages: common, shadows: shadows, edited: edited, pushed: local.map(\.name),
+                extensions: Program.pluginExtensions)
         } catch {
             throw Problem(error.message, hint: "Nothing was pushed. \(error.advice)")
         }
+    }
+
+    /// What an activation of the set would change, whoever has pushed it.
+    func changes(_ set: Moonraftpb_PluginSet, _ state: Moonraftpb_PluginListResponse) -> [String] {
+        let active = state.sets.first { $0.number == state.active } ?? Moonraftpb_PluginSet()
+        return SetChanges.lines(from: active, to: set) { package(of: $0).flatMap { try? PluginManifest($0) } }
     }
 
     /// A shadow that only tries another configuration shares its package with the plugin that decides.

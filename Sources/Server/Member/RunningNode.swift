@@ -71,6 +71,7 @@ package final class RunningNode {
         let settings = loaded.configuration
         takeOver = EndpointURL.listeners(settings.clients.takeOver)
         plugins = try LoadedPlugins(loaded) { entry in Self.log(entry, to: logger) }
+        if let mistake = plugins.mistakesOfNewCluster(settings).first { throw mistake.error }
         let cores = settings.transport.eventLoops
         // One core is left for the log, the database and the peers. They delay every write if they have to wait for a
         // core.
@@ -103,6 +104,11 @@ package final class RunningNode {
             agreement.changed($0)
         }
         sharedPlugins.start()
+        for mistake in policy.mistakes {
+            // Meaning: A plugin that was already in force runs, but a part of its policy has no effect.
+            // See the [runbook](runbook.md#a-binding-has-a-mistake).
+            logger.warning("a binding has a mistake", metadata: ["reason": "\(mistake)"])
+        }
         let pool = MemoryPool { [budget = options.memory, store = node.store] in
             budget.pool(indexBytesInUse: store.indexBytesInUse)
         }

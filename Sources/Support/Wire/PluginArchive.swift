@@ -57,7 +57,7 @@ package struct PluginDraftRequest: Codable, Sendable {
 
 /// The output of `moonraft plugin draft`.
 package enum PluginDraftResult: Codable, Sendable {
-    /// An encoded `PluginSet`.
-    case set(Data, warnings: [String])
+    /// An encoded `PluginSet`, with a line for each of its differences from the active set.
+    case set(Data, warnings: [String], changes: [String])
     case rejected(message: String, hint: String?)
 }

@@ -98,6 +98,18 @@ extension PolicyGate: PluginAuthenticator {
 
     /// The identity of a client; nil if that needs a read index first.
     func resolve(_ caller: CallerIdentity, hasReadIndex: Bool) -> Result<PluginIdentity, RPCStatus>? {
+        let found = ask(about: caller, hasReadIndex: hasReadIndex)
+        // The role root may do everything in any case, and somebody must be able to enable authentication again.
+        guard case .success(let identity) = found, identity.reliesOnRoles, !identity.roles.contains("root"),
+            context.status.replicated.authRevision.load(ordering: .acquiring) == 0
+        else { return found }
+        return hasReadIndex ? .failure(Self.rolesAreOff) : nil
+    }
+
+    private static let rolesAreOff = RPCStatus(
+        .permissionDenied, "moonraft: authentication is off, so the roles of this caller give it no permission")
+
+    private func ask(about caller: CallerIdentity, hasReadIndex: Bool) -> Result<PluginIdentity, RPCStatus>? {
         switch caller {
         case .known(let identity): return .success(identity)
         case .rejected(let status): return .failure(status)

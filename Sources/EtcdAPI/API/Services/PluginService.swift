@@ -84,7 +84,25 @@ final class PluginService {
     func activate(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let target = try PluginState.Target(proto: decodeMessage(message))
         if case .previous = target { return rollBack(request) }
+        if case .head = target { return activateLast(request) }
         request.propose(Command.pluginActivate(target, caller: request.caller), requester: request.requester)
+    }
+
+    /// Whoever has pushed a set means that one, and has not seen what somebody else has pushed since.
+    private func activateLast(_ request: Request) {
+        request.whenReadable(serializable: false) { [context] in
+            let plugins = context.node.status.replicated.plugins.withLock { $0 }
+            let waiting = plugins.sortedSets.filter { $0.number > plugins.active && $0.number <= plugins.head }
+            if let own = waiting.last(where: { $0.author == request.author }), own.number != plugins.head {
+                throw RPCStatus(
+                    .failedPrecondition,
+                    "moonraft: somebody else has pushed set \(plugins.head) after your set \(own.number); "
+                        + "compare them with `moonctl plugin diff \(own.number) \(plugins.head)`, and activate one by its number"
+                )
+            }
+            let target: PluginState.Target = plugins.head == 0 ? .head : .set(plugins.head)
+            request.propose(Command.pluginActivate(target, caller: request.caller), requester: request.requester)
+        }
     }
 
     /// An operator does not expect a rollback to remove all policies. The state machine must still apply such entries

@@ -9,8 +9,8 @@ import Synchronization
 
 /// A checked package with its binding: everything that its VMs need. It does not change while the set is loaded.
 ///
-/// Unchecked: `hooks`, `recordPlan`, `recordLevels`, `differences` and `derivedInSet` change only while the set is
-/// checked, before other threads see the object. Everything else is immutable or locked.
+/// Unchecked: `hooks`, `recordPlan`, `recordLevels`, `differences`, `derivedInSet` and `reportedMistakes` change only
+/// while the set is checked, before other threads see the object. Everything else is immutable or locked.
 package final class LoadedPlugin: @unchecked Sendable {
     private let owner = ThreadOwner()
     package let id: String
@@ -31,6 +31,9 @@ package final class LoadedPlugin: @unchecked Sendable {
     package let derived: [DerivedPrefix]
     /// The derived prefixes of its whole set with the ids of their plugins, for `kv.state`.
     private(set) var derivedInSet: [(plugin: String, derived: DerivedPrefix)] = []
+    /// What `init` and the lint have found.
+    package private(set) var reportedMistakes: [BindingMistake] = []
+    private static let maxReportedMistakes = 20
     package let instructions: UInt64
     package let nanoseconds: UInt64
     package let memory: Int
@@ -273,6 +276,14 @@ package final class LoadedPlugin: @unchecked Sendable {
     func skip(_ skipped: HookSet) {
         owner.assertCurrent()
         hooks.subtract(skipped)
+    }
+
+    /// Only the check of a set may call this.
+    func report(_ mistake: BindingMistake) {
+        owner.assertCurrent()
+        if reportedMistakes.count < Self.maxReportedMistakes, !reportedMistakes.contains(mistake) {
+            reportedMistakes.append(mistake)
+        }
     }
 
     /// Learns what the plugins of its set derive. Only the check of a set may call this.

@@ -5,6 +5,7 @@ import CMoonraftLua
 package enum HostFunction: Int32, CaseIterable {
     case logDebug, logInfo, logWarn, logError
     case hookSkip, hookPure, hookCertificates, hookRecords, hookChanges
+    case hookClusterRoles, hookMistake, hookCheckPrefix, hookCheckPattern
     case jsonEncode, jsonDecode, jsonGet, jsonFind, jsonArray, jsonIsArray, jsonShape, jsonSchema, jsonSet
     case regexCompile, regexTest, regexMatch, compiledTest, compiledMatch, compiledFind, compiledReplace
     case yamlDecode, yamlDecodeAll, yamlEncode, protobufDecode, protobufGet, protobufList, kubernetesObject
@@ -57,6 +58,7 @@ extension HostFunction {
         case .hookCertificates:
             Definition(
                 "hook", "certificates", [.initialize], [], "authn also gets the SPIFFE ids of client certificates.")
+        case .hookClusterRoles, .hookMistake, .hookCheckPrefix, .hookCheckPattern: definitionOfCheck
         case .hookRecords:
             Definition(
                 "hook", "records", [.audit], [.init("rec", "moonraft.rec")], returns: ["boolean", "string?"],

@@ -94,6 +94,8 @@ final class HostFunctions {
         case .logError: try LogFunctions.log(.error, call, context)
         case .hookSkip: try skipHook(try call.string(0, "name"))
         case .hookCertificates: context.plugin.credentials.acceptsCertificates.store(true, ordering: .relaxed)
+        case .hookClusterRoles: context.plugin.credentials.reliesOnRoles.store(true, ordering: .relaxed)
+        case .hookMistake, .hookCheckPrefix, .hookCheckPattern: try MistakeFunctions.run(function, call, context)
         case .hookPure:
             let name = try call.string(0, "name")
             guard let hook = PluginHook(name: name), LoadedPlugin.cacheable.contains(hook) else {

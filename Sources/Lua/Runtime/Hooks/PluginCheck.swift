@@ -12,6 +12,13 @@ package enum PluginCheck {
     package static func run(_ plugin: LoadedPlugin) throws(PluginError) {
         try syntax(plugin.package, tests: false)
         for lintError in PluginLint.errors(plugin.package, plugin.manifest).prefix(maxErrors) {
+            if lintError.isOfPattern {
+                plugin.report(
+                    BindingMistake(
+                        plugin: plugin.id, location: plugin.binding.location,
+                        message: "\(plugin.manifest.name)/\(lintError)"))
+                continue
+            }
             // Not an error, because the code may never run. `plugin check` rejects it.
             plugin.log(
                 .warning, "error in plugin code",

@@ -85,6 +85,7 @@ extension PluginIdentity {
         }
         let identity = PluginIdentity(
             user: user, roles: roles, peer: request.peer, source: .plugin, expires: expires, isExternal: isExternal,
+            reliesOnRoles: isExternal && plugin.credentials.reliesOnRoles.load(ordering: .relaxed),
             isUnprivileged: isUnprivileged, login: login, claims: claims ?? .empty)
         return (identity, cache)
     }

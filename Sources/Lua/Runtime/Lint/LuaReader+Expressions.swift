@@ -108,7 +108,9 @@ extension LuaReader {
                 try preconditionTable()
                 return .unknown
             }
-            let count = try arguments().count
+            let values = try arguments()
+            let count = values.count
+            notePattern(line, of: name, values)
             // A call at the end can pass any number of values: `f()`, `f{}`, `f""`.
             let last = tokens[at - 2]
             let isCall = [")", "...", "}"].contains(last.text) || (last.kind == .text && tokens[at - 3].kind == .name)
@@ -120,6 +122,7 @@ extension LuaReader {
         guard isAtArguments else { return nil }
         let line = token.line
         let values = try arguments()
+        if case .function("string", let name) = owner { notePattern(line, of: name, Array(values.dropFirst())) }
         if case .helper(let name) = owner { found.called(name, values) }
         if case .function("", "require") = owner, case .literal(let module) = values.first {
             note(
@@ -127,6 +130,19 @@ extension LuaReader {
                 unavailable: vocabulary.isForeign(module: module) ? "require(\"\(module)\")" : nil)
         }
         return vocabulary.result(of: owner, values)
+    }
+
+    /// - Parameter arguments: those after the subject.
+    private mutating func notePattern(_ line: Int, of function: String, _ arguments: [LuaShape]) {
+        // A compiled regular expression has `match` and `find` too, but its argument is the text, which is rarely a literal.
+        let isPlain = function == "find" && arguments.count > 2
+        guard ["find", "match", "gmatch", "gsub"].contains(function), !isPlain,
+            case .literal(let pattern) = arguments.first,
+            let problem = LuaPattern.problem(pattern, isForKeys: false)
+        else { return }
+        errors.append(
+            LuaLintError(
+                file: source.path, line: line, message: "in the pattern \"\(pattern)\", \(problem)", isOfPattern: true))
     }
 
     private mutating func arguments() throws(Lost) -> [LuaShape] {

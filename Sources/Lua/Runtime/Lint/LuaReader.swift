@@ -39,9 +39,10 @@ struct LuaReader {
                 reader.note(line, problem)
             }
         }
-        let isLibrary = !source.isEntry && !reader.usesHost
-        return isLibrary
-            ? reader.errors : reader.errors.map { LuaLintError(file: $0.file, line: $0.line, message: $0.message) }
+        if source.isEntry || reader.usesHost {
+            for index in reader.errors.indices { reader.errors[index].unavailable = nil }
+        }
+        return reader.errors
     }
 
     /// Returns false if there is code that this reader does not understand. The errors found so far remain valid.

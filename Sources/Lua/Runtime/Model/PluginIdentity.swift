@@ -34,6 +34,8 @@ package final class PluginIdentity: Sendable {
     package let expires: Double?
     /// Whether `roles` are roles of the cluster, so that the caller needs no user there.
     package let isExternal: Bool
+    /// Whether nothing but these roles restricts the caller.
+    package let reliesOnRoles: Bool
     /// Whether the operator has not chosen the name, so that it must not select a user of the cluster with the role root.
     package let isUnprivileged: Bool
     /// What all members must know to accept a token for this identity. Set only after a password. Its token is empty, unless
@@ -42,7 +44,8 @@ package final class PluginIdentity: Sendable {
 
     package init(
         user: String = "", roles: [String] = [], peer: String = "", certificate: String = "", source: Source = .none,
-        expires: Double? = nil, isExternal: Bool = false, isUnprivileged: Bool = false, login: PluginLogin? = nil,
+        expires: Double? = nil, isExternal: Bool = false, reliesOnRoles: Bool = false, isUnprivileged: Bool = false,
+        login: PluginLogin? = nil,
         claims: Claims? = .empty
     ) {
         self.user = user
@@ -53,6 +56,7 @@ package final class PluginIdentity: Sendable {
         self.source = source
         self.expires = expires
         self.isExternal = isExternal
+        self.reliesOnRoles = reliesOnRoles
         self.isUnprivileged = isUnprivileged
         self.login = login
     }

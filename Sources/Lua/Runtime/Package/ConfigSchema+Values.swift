@@ -17,7 +17,9 @@ extension ConfigSchema {
         switch kind {
         case .string:
             if isSecret { return try secret(value, name: name, into: &values) }
-            guard let text = value.string else { throw expected("a string") }
+            guard let text = value.string else {
+                throw allowed.isEmpty ? expected("a string") : fail(notAllowed(value.typeName))
+            }
             try check(Double(text.utf8.count), "bytes", fail)
             try checkText(text, fail)
             if !allowed.isEmpty && !allowed.contains(where: { $0.string == text }) {

@@ -95,6 +95,7 @@ final class PluginUnderTest {
             throw PluginError(error)
         }
         set = try PluginSet(bindings: bindings, directory: "", environment: environment)
+        if let mistake = set.plugins.flatMap(\.reportedMistakes).first { throw mistake.error }
         if let name = options["derived"] {
             guard let state = DerivedState(rawValue: name.described) else {
                 throw PluginError(message: "t.plugin: derived must be \"building\", \"ready\" or \"stale\"")

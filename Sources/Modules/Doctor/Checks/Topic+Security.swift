@@ -78,6 +78,20 @@ extension Topic {
             ]),
         Topic(
             .security,
+            title: "A binding has a mistake",
+            checks: [
+                Check(
+                    name: "binding-mistake", severity: .warning,
+                    advice: "Correct the binding, and push or reload it. Until then, its policy has a hole.",
+                    detector: .member(onRecord { member in member.facts.bindingMistakes.map { "\($0)." } }),
+                    alerts: [
+                        Alert(
+                            "MoonraftBindingMistake", .warning, for: "5m", Alert.failing("binding-mistake"),
+                            summary: "A policy on {{ $labels.instance }} has a hole.")
+                    ])
+            ]),
+        Topic(
+            .security,
             title: "A key set cannot be refreshed",
             checks: [
                 Check(

@@ -21,6 +21,8 @@ package struct MemberSample {
         /// How the member's file of users differs from the cluster's users, as a sentence.
         package var usersDifference: String?
         package var inputProblems: Set<InputProblem> = []
+        /// What a push would reject in the plugins in use.
+        package var bindingMistakes: [String] = []
         /// The part of the data directory that has gone.
         package var missingData: String?
 

@@ -50,13 +50,19 @@ enum NewPluginSet {
             let output = try await ServerProgram.output(of: ["plugin", "draft"], input: JSONEncoder().encode(draft))
             switch try JSONDecoder().decode(PluginDraftResult.self, from: output) {
             case .rejected(let message, let hint): throw CommandError(.error, message, hint: hint)
-            case .set(let encoded, let warnings):
+            case .set(let encoded, let warnings, let changes):
                 for warning in warnings { session.warn("Warning: \(warning)") }
                 var request = Moonraftpb_PluginPutSetRequest()
                 request.set = try Moonraftpb_PluginSet(serializedBytes: [UInt8](encoded))
                 request.set.message = options.message ?? ""
                 request.base = state.head
-                try await upload(pushed.filter { !state.packages.contains($0.digest) }, and: request, session)
+                let number = try await upload(
+                    pushed.filter { !state.packages.contains($0.digest) }, and: request, session)
+                let names = request.set.packages.map { "\($0.name) \($0.version)" + $0.shadowNote }
+                session.line("Set \(number) pushed: \(names.joined(separator: ", "))")
+                // The first set has nothing but what its line names.
+                if state.head != 0 { show(changes, state, inherits: inherits, session) }
+                session.line("`\(Program.name) plugin activate` activates it")
             }
         } catch {
             throw CommandError(error)
@@ -65,13 +71,21 @@ enum NewPluginSet {
 
     private static func upload(
         _ archives: [PluginArchive], and request: Moonraftpb_PluginPutSetRequest, _ session: Session
-    ) async throws {
+    ) async throws -> UInt64 {
         for piece in try archives.flatMap(MoonraftClient.Plugins.pieces) {
             let _: Moonraftpb_PluginPutPieceResponse = try await session.call(.pluginPutPiece, piece)
         }
         let response: Moonraftpb_PluginPutSetResponse = try await session.call(.pluginPutSet, request)
-        let names = request.set.packages.map { "\($0.name) \($0.version)" + $0.shadowNote }
-        session.line("Set \(response.number) pushed: \(names.joined(separator: ", "))")
-        session.line("`\(Program.name) plugin activate` activates it")
+        return response.number
+    }
+
+    private static func show(
+        _ changes: [String], _ state: Moonraftpb_PluginListResponse, inherits: Bool, _ session: Session
+    ) {
+        if inherits, state.head != state.active, let base = state.sets.first(where: { $0.number == state.head }) {
+            let author = base.author.isEmpty ? "" : " by \(base.author)"
+            session.line("It builds on set \(base.number)\(author), which is not active.")
+        }
+        for change in changes { session.line("  \(change)") }
     }
 }

@@ -7,6 +7,8 @@ final class CredentialSources: Sendable {
 
     /// Set by `hook.certificates`.
     let acceptsCertificates = Atomic(false)
+    /// Set by `hook.cluster_roles`.
+    let reliesOnRoles = Atomic(false)
     private let followed = Mutex([FollowedKeys]())
     /// The issuers of the binding that this one replaces. Files are read again, so that a reload checks them.
     private let inherited: [FollowedKeys]

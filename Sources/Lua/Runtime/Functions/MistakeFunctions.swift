@@ -1,0 +1,51 @@
+/// The functions with which `init` reports a ``BindingMistake`` in its configuration.
+enum MistakeFunctions {
+    static func run(_ function: HostFunction, _ call: HostCall, _ context: VMContext) throws(HostError) {
+        let plugin = context.plugin
+        let key = try call.string(0, "key")
+        let text = try call.string(1, "the second argument")
+        call.charge(50 + text.utf8.count)
+        var problem: String? = text
+        if function == .hookCheckPattern {
+            problem = LuaPattern.problem(text, isForKeys: true).map { "in this Lua pattern, \($0)" }
+        } else if function == .hookCheckPrefix {
+            let prefix = Array(text.utf8)
+            problem = PrefixText.problem(prefix)
+            let isSeen =
+                plugin.prefixes.isEmpty || KeyMatch.firstPrefix(of: [prefix], overlapping: plugin.prefixes) != nil
+            if problem == nil, call.any(2) == .boolean(true), !isSeen {
+                problem = "\"\(HookScope.shown(prefix))\" is outside match.prefixes, so the plugin never sees its keys"
+            }
+            call.push(KeyMatch.firstPrefix(of: [prefix], overlapping: plugin.environment.secrets.prefixes) != nil)
+        }
+        // `init` runs again in every VM.
+        if context.isCheck, let problem { plugin.report(plugin.mistake("config.\(key)", problem)) }
+    }
+}
+
+extension HostFunction {
+    var definitionOfCheck: Definition {
+        let key = Parameter("key", "string")
+        return switch self {
+        case .hookMistake:
+            Definition(
+                "hook", "mistake", [.initialize], [key, .init("text", "string")],
+                "Reports a mistake in the value of `config` with this key, such as `rules[1].users`.")
+        case .hookCheckPrefix:
+            Definition(
+                "hook", "check_prefix", [.initialize],
+                [key, .init("prefix", "string"), .init("is_guarded?", "boolean")],
+                returns: ["boolean"],
+                "Reports a prefix that is written like a pattern, or a guarded one outside `match.prefixes`. "
+                    + "True if it has secret keys.")
+        case .hookCheckPattern:
+            Definition(
+                "hook", "check_pattern", [.initialize], [key, .init("pattern", "string")],
+                "Reports a Lua pattern that is malformed, or written like a regular expression.")
+        default:
+            Definition(
+                "hook", "cluster_roles", [.initialize], [],
+                "Only the roles of the cluster restrict the `external` callers of authn, so authentication must be on.")
+        }
+    }
+}
