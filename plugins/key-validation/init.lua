@@ -1,14 +1,14 @@
 -- Rejects writes whose keys or values violate the rules of their prefix. All rules that a write touches apply.
-local deletes = require("key-validation.deletes")
+local deletes, expressions = require("key-validation.deletes"), require("key-validation.expressions")
 
 local INVALID, CONFLICT = "invalid_argument", "failed_precondition"
-local MAX_REGEX_TEXT = 1 << 20
 -- The conditions of a request have little room, so a longer value is compared by its revision.
 local MAX_COMPARED_BYTES = 256
 
 local rules
 local exempt_roles -- nil if there are none
 local override_lock -- nil if there is none
+local caller -- of the request that is being checked
 local counts_deletes -- whether a rule limits how many keys one request deletes
 
 -- A key, formatted for an error message.
@@ -37,11 +37,18 @@ local function is_known(op)
   return false
 end
 
+-- Only the users of the cluster own leases, so other callers cannot be told from each other.
+local function is_own(lease_id)
+  local owner = (lease.get(lease_id) or {}).owner
+  if owner then return owner == caller.user end
+  return caller.source ~= "core"
+end
+
 -- A key without a lease does not count, because it could be forgotten.
 local function is_overridden()
   if not override_lock then return false end
   for _, pair in ipairs((kv.range{ prefix = override_lock .. "/", keys_only = true })) do
-    if pair.lease ~= 0 then return true end
+    if pair.lease ~= 0 and is_own(pair.lease) then return true end
   end
   return false
 end
@@ -107,16 +114,15 @@ local function check_value(rule, op)
   end
   local problem = rule.shape and rule.shape(op.value) or rule.schema and rule.check_schema(op.value)
   if problem then return ("value of %s: %s"):format(show(op.key), problem) end
-  if rule.value_regex and not rule.value_regex:test(op.value:sub(1, MAX_REGEX_TEXT)) then
-    return ("value of %s is malformed"):format(show(op.key))
-  end
+  problem = rule.check_text and rule.check_text(op.value)
+  if problem then return ("value of %s %s"):format(show(op.key), problem) end
 end
 
 -- A permanent key that is attached to a lease is deleted when the lease ends. So it counts as a deleted key, together
 -- with the lease's other keys. Keys that are created with a lease are exempt, because they were always temporary.
 local function check_lease(rule, op, req, hit)
   local most = rule.max_delete_keys
-  if not most or op.lease == 0 then return end
+  if not most or op.lease == 0 and not op.ttl then return end
   local present = kv.range{ key = op.key, keys_only = true }[1]
   if not present or present.lease ~= 0 then return end
   hit[rule] = (hit[rule] or 0) + 1
@@ -134,7 +140,7 @@ local function check_put(rule, op, req, hit)
   end
   if rule.fixed_value then require_same_value(rule, op) end
   if rule.protected == "write" then return ("key %s is protected"):format(show(op.key)), CONFLICT end
-  if rule.protected == "delete" and op.lease ~= 0 then -- the lease's expiry would delete it
+  if rule.protected == "delete" and (op.lease ~= 0 or op.ttl) then -- the expiry would delete it
     return ("key %s is protected from deletion and cannot have a lease"):format(show(op.key)), CONFLICT
   end
   if rule.write_once ~= "off" and not is_overridden() then
@@ -162,25 +168,28 @@ local function check_delete(rule, op, req, hit)
   end
 end
 
-local function whole_match(pattern)
-  if pattern then return regex.compile("\\A(?:" .. pattern .. ")\\z", "s") end
-end
-
 -- Compiles the rule's regular expressions and its schema. Returns a message if one is invalid.
 local function compile(rule)
-  local keys, keys_problem = whole_match(rule.keys)
-  if keys_problem then return "keys: " .. keys_problem end
-  local value, value_problem = whole_match(rule.value)
-  if value_problem then return "value: " .. value_problem end
-  rule.keys_regex = keys
-  rule.value_regex = value
-  if rule.schema then
-    local check, problem = json.schema(rule.schema)
-    if not check then return "schema: " .. problem end
-    rule.check_schema = check
-  end
+  local problem, warning
+  if rule.keys then rule.keys_regex, problem = expressions.whole(rule.keys) end
+  if problem then return "keys: " .. problem end
+  if rule.value then rule.check_text, problem = expressions.checker(rule.value) end
+  if problem then return "value: " .. problem end
+  if rule.schema then rule.check_schema, problem, warning = json.schema(rule.schema) end
+  if problem then return "schema: " .. problem end
+  if warning then log.warn("a schema may have a mistake", { reason = warning }) end
   if rule.keys and (rule.protected ~= "no" or rule.max_delete_keys or rule.delete_depth) then
     return "keys: it misses most range deletes, so it cannot be used with protected, max_delete_keys or delete_depth"
+  end
+end
+
+-- Reports what would load, and then not do what it says.
+local function report_mistakes(name, rule)
+  hook.check_prefix(name .. ".prefix", rule.prefix, true)
+  for i, pattern in ipairs(rule.patterns or {}) do hook.check_pattern(("%s.patterns[%d]"):format(name, i), pattern) end
+  if rule.closed and not next(rule.fields or {}) then hook.mistake(name .. ".closed", "it has no effect without fields") end
+  if rule.keys and rule.prefix ~= "" and rule.keys:gsub("^%^", ""):sub(1, #rule.prefix) == rule.prefix then
+    hook.mistake(name .. ".keys", "it describes only what follows the prefix, so it must not repeat the prefix")
   end
 end
 
@@ -192,10 +201,7 @@ function M.init(conf)
   for i, rule in ipairs(rules) do
     local mistake = compile(rule)
     if mistake then return false, ("rules[%d].%s"):format(i, mistake) end
-    for _, pattern in ipairs(rule.patterns or {}) do
-      local ok, problem = pcall(string.find, "", pattern)
-      if not ok then return false, ("rules[%d].patterns: %s"):format(i, problem) end
-    end
+    report_mistakes(("rules[%d]"):format(i), rule)
     if rule.json or rule.fields then
       local ok, shape = pcall(json.shape, rule.fields or {}, rule.closed)
       if not ok then return false, ("rules[%d].fields: %s"):format(i, shape) end
@@ -213,6 +219,7 @@ end
 function M.admit_validate(req, id)
   if exempt_roles and id:matches(nil, exempt_roles) then return true end
   local hit = counts_deletes and {}
+  caller = id
   for _, op in req:ops() do
     local kind = op.kind
     if kind == "put" or kind == "delete_range" then
