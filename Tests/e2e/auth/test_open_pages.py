@@ -44,6 +44,7 @@ local function stored() local pair = kv.get("%s") return pair and pair.value end
 return {
   admit_validate = function(req)
     if req.key == "/rejected" then return false, "it is " .. stored() end
+    if req.key == "/failed" then error("it holds " .. stored()) end
     if req.key == "/logged" then log.info("it has " .. stored()) end
   end,
   health = function() if stored() then return false, "it was " .. stored() end end,
@@ -58,8 +59,9 @@ def test_a_plugin_that_quotes_what_it_has_read_shows_it_only_to_its_client(tmp_p
     with member.client() as client:
         client.put(KEY.encode(), VALUE.encode())
         assert "it is " + VALUE in failure(client.put, b"/rejected")[1]
+        assert failure(client.put, b"/failed")
         client.put(b"/logged")
-    eventually(lambda: all("it %s <value>" % verb in member.log_text() for verb in ("is", "has", "was")))
+    eventually(lambda: all("it %s <value>" % verb in member.log_text() for verb in ("is", "holds", "has", "was")))
     pages = eventually(lambda: "plugin quoter is not healthy" in (text := open_pages(member)) and text)
     assert VALUE not in pages + member.log_text()
     member.stop()

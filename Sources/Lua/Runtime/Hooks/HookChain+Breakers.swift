@@ -13,6 +13,6 @@ extension HookChain {
         // A dry run must show what the hook does, so it opens no breaker. Neither does a provider that is down, because
         // the hook must still run for the requests that do not ask it.
         if scope.isDryRun || scope.notes.hasProviderFailed { return }
-        if link.breaker.failed(now: clock.monotonic()) { link.plugin.noteSwitchedOff(hook, after: error) }
+        if link.breaker.failed(now: clock.monotonic()) { link.plugin.noteSwitchedOff(hook, after: scope.logged(error)) }
     }
 }

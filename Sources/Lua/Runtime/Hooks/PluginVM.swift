@@ -275,7 +275,7 @@ final class PluginVM {
         plugin.logBounded(
             .error, "hook failed",
             [("hook", hook.name)] + name + [
-                ("reason", failure.kind.name), ("error", scope.withoutValues(failure.message)),
+                ("reason", failure.kind.name), ("error", scope.logged(failure.message)),
             ] + (failure.traceback.count > 1 ? [("traceback", failure.traceback.joined(separator: " < "))] : []))
         throw failure
     }
