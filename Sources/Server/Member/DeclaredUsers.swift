@@ -75,7 +75,9 @@ final class DeclaredUsers {
         guard let wanted, node.status.replicaServing == .yes else { return }
         if isDue(wanted), Instant.now >= attempts.next, catchUp(), isDue(wanted) {
             do {
-                _ = node.propose(try node.auth.isUnused ? firstEntry(wanted) : enablingEntry(), waiter: nil)
+                for entry in try node.auth.isUnused ? firstEntries(wanted) : [enablingEntry()] {
+                    _ = node.propose(entry, waiter: nil)
+                }
             } catch {
                 logger.warning("the cluster does not take the declared users", metadata: ["reason": "\(error)"])
             }
@@ -83,8 +85,16 @@ final class DeclaredUsers {
         }
         let auth = node.auth
         guard auth != comparison?.auth else { return }
-        comparison = (auth, AccountChange.plan(from: accounts(in: auth, verifying: wanted), to: wanted))
+        var target = wanted
+        target.leavers = leavers(of: wanted, in: auth)
+        comparison = (auth, AccountChange.plan(from: accounts(in: auth, verifying: wanted), to: target))
         attempts.pauses = Self.pauses
+    }
+
+    private func leavers(of wanted: Accounts, in auth: AuthState) -> Set<String> {
+        guard let declaration = UserOrigins.Declaration(wanted, file: file) else { return [] }
+        let origins = UserOrigins(record: node.record(UserOrigins.recordName).value)
+        return Set(origins.leavers(of: declaration, present: auth.creations).ofThisFile)
     }
 
     private func isDue(_ wanted: Accounts) -> Bool {
@@ -93,7 +103,8 @@ final class DeclaredUsers {
         return wanted.isEnabled == true && !auth.isEnabled
     }
 
-    private func firstEntry(_ wanted: Accounts) throws -> [UInt8] {
+    /// The origins of the users, and then the users.
+    private func firstEntries(_ wanted: Accounts) throws -> [[UInt8]] {
         let changes = AccountChange.plan(from: Accounts(isEnabled: false), to: wanted)
         let entry = Command.initialUsers(
             try changes.map { change in
@@ -104,9 +115,12 @@ final class DeclaredUsers {
             throw ConfigurationError(message: "they take \(entry.count) bytes, more than limits.max-request-bytes")
         }
         // Nobody waits for the entry, so only this trial can tell why it would be rejected.
-        var trial = AuthState()
+        var trial = node.auth
         _ = try Array(Command.body(of: entry)).withUnsafeBytes { try trial.initialize($0) }
-        return entry
+        guard let declaration = UserOrigins.Declaration(wanted, file: file) else { return [entry] }
+        let origins = UserOrigins(record: []).adding(declaration, present: [:])
+            .adding(declaration, present: trial.creations)
+        return [try UserOriginService.command(replacing: node.record(UserOrigins.recordName), with: origins), entry]
     }
 
     private func enablingEntry() throws -> [UInt8] {

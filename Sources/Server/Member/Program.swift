@@ -22,7 +22,10 @@ enum Program {
     static let invokedName = String(processArguments().first?.split(separator: "/").last ?? "")
 
     /// Called once, before anything reads `modules`.
-    static func register(_ modules: [any Module.Type]) { registered.withLock { $0 = modules } }
+    static func register(_ modules: [any Module.Type]) {
+        // It belongs to `auth.users-file`, so no program is without it.
+        registered.withLock { $0 = modules + [UserOriginService.self] }
+    }
 
     static func processArguments() -> [String] {
         let arguments = moonraft_arguments()

@@ -40,8 +40,9 @@ package enum AccountChange: Equatable {
             granting += user.roles.subtracting(old?.roles ?? []).sorted().map { .giveRole($0, to: name) }
             revoking += (old?.roles ?? []).subtracting(user.roles).sorted().map { .takeRole($0, from: name) }
         }
+        let unlisted = present.users.keys.filter { $0 != "root" && wanted.users[$0] == nil }
+        revoking += unlisted.filter { wanted.prunes || wanted.leavers.contains($0) }.sorted().map(deleteUser)
         if wanted.prunes {
-            revoking += present.users.keys.filter { $0 != "root" && wanted.users[$0] == nil }.sorted().map(deleteUser)
             revoking += present.roles.keys.filter { $0 != "root" && roles[$0] == nil }.sorted().map(deleteRole)
         }
         let leaving = revoking.filter { $0 == caller.map(deleteUser) }

@@ -32,6 +32,8 @@ package struct Accounts: Equatable, Sendable {
     package var users: [String: User]
     /// Whether the users and roles that are not listed must be deleted. Root stays.
     package var prunes = false
+    /// The users that must be deleted even without that, because they have come from this file and are no longer in it.
+    package var leavers: Set<String> = []
     /// Passwords that are probably not what their author meant.
     package private(set) var warnings: [String] = []
 

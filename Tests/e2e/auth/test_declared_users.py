@@ -113,6 +113,17 @@ def test_a_changed_file_is_reported_until_it_is_applied(pods, tmp_path):
     eventually(lambda: ("user_add", "web") in declared(), 30)
 
 
+def test_a_first_user_that_leaves_the_file_is_reported_and_then_deleted(pods, tmp_path):
+    file = USERS.replace("prune = true", "")
+    replace(tmp_path / "users.toml", file % "web")
+    start(pods)
+    ctl(pods[1], "root", "user", "add", "by-hand:secret")
+    replace(tmp_path / "users.toml", file % "shop")
+    eventually(lambda: "delete user web" in differences(pods[1], "root"), 30)
+    ctl(pods[2], "root", "auth", "apply", tmp_path / "users.toml")
+    assert ctl(pods[0], "root", "user", "list").stdout.split() == ["by-hand", "root", "shop"]
+
+
 def test_old_files_bring_back_no_user_password_or_permission(pods, tmp_path):
     def assert_unchanged(pod):
         # A member compares its file after it has proposed whatever it would.

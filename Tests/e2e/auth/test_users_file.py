@@ -30,9 +30,9 @@ def apply(tmp_path):
     member = Server(tmp_path, flags=["--bcrypt-cost", "4"]).start()
     (tmp_path / "root.password").write_text(accounts.password("root") + "\n")
 
-    def apply(text, *flags, password=accounts.password("app"), check=True):
-        (tmp_path / "users.toml").write_text(text)
-        done = run([moonctl_binary(), *member.ctl_flags, "auth", "apply", tmp_path / "users.toml", *flags],
+    def apply(text, *flags, password=accounts.password("app"), check=True, file="users.toml"):
+        (tmp_path / file).write_text(text)
+        done = run([moonctl_binary(), *member.ctl_flags, "auth", "apply", tmp_path / file, *flags],
                    env={"APP_PASSWORD": password}, check=check)
         return (done.stdout + done.stderr).splitlines()
     apply.address = member.address
@@ -49,11 +49,41 @@ def test_a_second_run_changes_nothing_and_keeps_sessions(apply):
             app.put(b"/app/key", b"v")
 
 
-def test_only_prune_deletes_what_the_file_lacks_and_a_dry_run_deletes_nothing(apply):
+def test_a_user_leaves_with_its_file_and_only_prune_deletes_the_rest(apply):
     apply(ROOT_USER + APP % "read")
+    with accounts.sign_in(apply.address, "root") as root, accounts.sign_in(apply.address, "app") as app, app.watch() as stream:
+        stream.open(b"/app/key")
+        root.call("Auth.UserAdd", name="by-hand", password="secret")
+        assert apply(ROOT_USER, "--dry-run") == ["would delete user app"]
+        assert apply(ROOT_USER) == ["delete user app"]
+        assert stream.next().canceled
     assert apply(ROOT_USER) == ["nothing to change"]
-    assert apply(ROOT_USER, "--prune", "--dry-run") == ["would delete user app", "would delete role app"]
-    assert apply(ROOT_USER, "--prune") == ["delete user app", "delete role app"]
+    assert apply(ROOT_USER, "--prune", "--dry-run") == ["would delete user by-hand", "would delete role app"]
+    assert apply(ROOT_USER, "--prune") == ["delete user by-hand", "delete role app"]
+
+
+def users(*names):
+    return "".join('[[user]]\nname = "%s"\n' % name for name in names)
+
+
+def test_a_file_deletes_no_user_that_was_made_by_hand(apply):
+    with Client(apply.address) as client:
+        client.call("Auth.UserAdd", name="earlier", password="secret")
+        apply(users("kept", "earlier", "again"))
+        client.call("Auth.UserDelete", name="again")
+        client.call("Auth.UserAdd", name="again", password="secret")
+    assert apply(users("kept")) == ["nothing to change"]
+
+
+def test_a_file_deletes_only_its_own_users(apply, tmp_path):
+    (tmp_path / "other").mkdir()
+    apply(users("kept", "moved", "gone"))
+    assert apply(users("theirs", "moved"), file="team.toml") == ["add user theirs"]
+    said = apply(users("namesake"), file="other/users.toml")
+    assert "add user namesake" in said and any("user gone stays" in line for line in said)
+    assert apply(users("kept"), file="other/../users.toml")[0] == "delete user gone"
+    assert apply(users("theirs"), file="team.toml") == ["delete user moved"]
+    assert "declares no user and no role" in apply("", check=False)[-1]
 
 
 def test_new_passwords_are_set_also_that_of_the_caller(apply, tmp_path):

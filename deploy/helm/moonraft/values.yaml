@@ -58,7 +58,7 @@ tls:
 auth:
   # Enables authentication. With false, the members leave users, roles and authentication as they are.
   enabled: true
-  # Deletes users and roles that are not listed here.
+  # Deletes all users and roles that are not listed here, also those that were made by hand.
   prune: false
   # For example:
   #   app:

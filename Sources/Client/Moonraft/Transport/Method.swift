@@ -81,6 +81,7 @@ package struct Method: Sendable {
 
     // Only Moonraft has these.
     package static let importData = Method("Migration/Import", .idempotentWrite, in: "moonraftpb")
+    package static let declareUsers = Method("Accounts/Declare", .idempotentWrite, in: "moonraftpb")
     package static let link = Method("Migration/Link", .idempotentWrite, in: "moonraftpb")
     package static let migrationReport = Method("Migration/Report", .read, in: "moonraftpb", needsLeader: false)
     package static let call = Method("Procedures/Call", .write, in: "moonraftpb")

@@ -11,12 +11,13 @@ struct AuthApplyCommand: ClientCommand {
     static let configuration = CommandConfiguration(
         commandName: "apply", abstract: "Makes users and roles match a file.",
         discussion: """
-            Without --user, the command logs in as the file's root. It can be repeated, also after a failure.
+            Without --user, the command logs in as the file's root. It can be repeated, also after a failure. A user \
+            that the file has created is deleted when it is no longer in the file.
 
             EXAMPLES:
               # Show what would change
               moonctl auth apply users.toml --dry-run
-              # Also delete the users and roles that the file lacks
+              # Also delete all other users and roles that the file lacks
               moonctl auth apply users.toml --prune
             """)
     static let isDangerous = true
@@ -78,12 +79,17 @@ struct AuthApplyCommand: ClientCommand {
     private func apply(_ wanted: Accounts, _ session: Session) async throws(CommandError) {
         let caller: String? = if case .password(let user, _) = session.options.credentials?.kind { user } else { nil }
         let present = try await read(session, verifying: wanted)
+        var wanted = wanted
+        wanted.leavers = try await leavers(of: wanted, among: present, session)
         let changes = AccountChange.plan(from: present, to: wanted, caller: caller)
+        let lastAddition = changes.last { if case .addUser = $0 { true } else { false } }
         var hasChanged = false
         for change in changes {
             if !dryRun, try await !make(change, session) { continue }
             hasChanged = true
             session.line(dryRun ? "would \(change)" : "\(change)")
+            // The cluster can now tell the new users from later ones of the same names.
+            if change == lastAddition, !dryRun { _ = try await declare(wanted, session) }
         }
         if !hasChanged { session.line("nothing to change") }
         guard !dryRun, wanted.isEnabled ?? present.isEnabled == true else { return }
@@ -91,6 +97,46 @@ struct AuthApplyCommand: ClientCommand {
         for case .setPassword(.plain(let password), let name) in changes
         where try await !isValid(password, for: name, session) {
             throw .badArguments("user \(name) was created without a password; delete it, and apply the file again")
+        }
+    }
+
+    // MARK: Users that have left the file
+
+    private func leavers(
+        of wanted: Accounts, among present: Accounts, _ session: Session
+    ) async throws(CommandError) -> Set<String> {
+        let leavers = try await declare(wanted, session)
+        if wanted.prunes { return [] }
+        guard let leavers else {
+            if present.users.keys.contains(where: { $0 != "root" && wanted.users[$0] == nil }) {
+                session.warn(
+                    "Warning: users that were removed from \(file) cannot be found; --prune deletes all others")
+            }
+            return []
+        }
+        if wanted.users.isEmpty, wanted.roles.isEmpty, !leavers.ofThisFile.isEmpty {
+            throw .badArguments("\(file) declares no user and no role, so this would delete all of its users")
+        }
+        for (name, origin) in leavers.ofNamesakes.sorted(by: { $0.key < $1.key }) {
+            session.warn("Warning: user \(name) stays, because it has come from another file, \(origin)")
+        }
+        return Set(leavers.ofThisFile)
+    }
+
+    /// Tells the cluster which users the file has. Nil if it cannot remember that: the file is a pipe or too large, or the
+    /// server is etcd or an earlier release.
+    private func declare(_ wanted: Accounts, _ session: Session) async throws(CommandError) -> UserOrigins.Leavers? {
+        guard var declaration = UserOrigins.Declaration(wanted, file: file) else { return nil }
+        declaration.isDryRun = dryRun
+        do {
+            let request = Google_Protobuf_BytesValue(try JSONEncoder().encode(declaration))
+            let response: Google_Protobuf_BytesValue = try await session.call(.declareUsers, request)
+            return try JSONDecoder().decode(UserOrigins.Leavers.self, from: response.value)
+        } catch let error as CommandError {
+            if error.cause == .unsupported { return nil }
+            throw error
+        } catch {
+            throw CommandError(error)
         }
     }
 
