@@ -113,9 +113,12 @@ struct ReadingOptions: ParsableArguments {
 
     func identities() throws -> [AgeIdentity] {
         try identity.flatMap { path in
-            guard let text = try? String(contentsOfFile: path, encoding: .utf8) else {
-                let isKey = path.hasPrefix("AGE-")
-                throw ConfigurationError(message: "cannot read \(isKey ? "the file; --identity takes a path" : path)")
+            let text: String
+            do {
+                text = try TextFile.read(path)
+            } catch {
+                let what = path.hasPrefix("AGE-") ? "the file; --identity takes a path" : "\(path): \(error)"
+                throw ConfigurationError(message: "cannot read \(what)")
             }
             do { return try AgeIdentity.all(in: text) } catch { throw ConfigurationError(message: "\(path): \(error)") }
         }

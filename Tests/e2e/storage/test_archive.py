@@ -191,6 +191,11 @@ def test_age_reads_the_archive_and_a_member_cannot(start, tmp_path):
     assert not any(b"secret-" in file.read_bytes() for file in directory.rglob("*.age"))
     assert "--identity" in backup("verify", directory, check=False).stderr
     assert "none of the given identities" in backup("verify", directory, "--identity", keys[2], check=False).stderr
+    saved = tmp_path / "saved"
+    saved.write_text(keys[0].read_text().replace("\n", " \r\n"), encoding="utf-8-sig")
+    assert "ok up to" in backup("verify", directory, "--identity", saved).stdout
+    saved.write_text(keys[0].read_text(), encoding="utf-16")
+    assert "line 1 is not UTF-8 text" in backup("verify", directory, "--identity", saved, check=False).stderr
     for key in keys[:2]:
         assert archived_keys("newest", directory, "--identity", key)[b"secret-key"] == b"secret-value"
         frames = run(["age", "--decrypt", "--identity", key, changes(directory, server)[-1]], text=False).stdout
@@ -414,6 +419,17 @@ def test_members_without_the_archive_report_the_window_and_the_proof_of_its_writ
 
 
 # ---- Buckets ----
+
+def test_credentials_may_have_a_byte_order_mark_and_another_encoding_does_not_lead_to_a_role(bucket, tmp_path):
+    file, profile = tmp_path / "credentials", "[default]\r\naws_access_key_id = saved\r\naws_secret_access_key = s\r\n"
+    variables = {**bucket.variables, "AWS_ACCESS_KEY_ID": "", "AWS_SHARED_CREDENTIALS_FILE": str(file),
+                 "AWS_EC2_METADATA_DISABLED": "", "AWS_EC2_METADATA_SERVICE_ENDPOINT": bucket.variables["AWS_ENDPOINT_URL"]}
+    file.write_text(profile, encoding="utf-8-sig")
+    backup("list", "s3://backups/saved", variables=variables, check=False)
+    assert "Credential=saved/" in bucket.requests[-1][2]["Authorization"]
+    file.write_text(profile, encoding="utf-16")
+    assert "line 1 is not UTF-8 text" in backup("list", "s3://backups/saved", variables=variables, check=False).stderr
+
 
 def test_a_large_base_backup_goes_to_a_bucket_in_parts_with_credentials_that_rotate(start, bucket, tmp_path):
     location, file = "s3://backups/large/with space+plus", tmp_path / "credentials"
