@@ -106,13 +106,13 @@ import Testing
 
     @Test func valuesOfTheFlag() throws {
         #expect(try TokenOptions(authToken: "simple") == nil)
-        let options = try #require(try TokenOptions(authToken: "jwt,priv-key=a,pub-key=,sign-method=PS384,kid=1"))
+        let options = try #require(try TokenOptions(authToken: "jwt,priv-key=a,pub-key=,sign-method=PS384"))
         #expect(options.algorithm == .ps384 && options.privateKeyFile == "a" && options.publicKeyFile == nil)
         #expect(options.lifetime == .seconds(300))
         for (value, problem) in [
             ("", "expected \"simple\""), ("JWT", "expected \"simple\""), ("jwt", "sign-method is \"\""),
             ("jwt,sign-method=none", "sign-method is \"none\", but must be one of RS256"),
-            ("jwt,sign-method", "expected NAME=VALUE"), ("jwt,", "expected NAME=VALUE"),
+            ("jwt,sign-method", "expected NAME=VALUE"), ("jwt,sign-method=RS256,kid=1", "unknown option"),
             ("jwt,a=b=c", "expected NAME=VALUE"), ("jwt,ttl=1m,ttl=2m", "ttl is given twice"),
             ("jwt,sign-method=RS256,ttl=5", "ttl: expected a duration"),
             ("jwt,sign-method=RS256,ttl=0", "ttl must be longer"),

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Glibc
+import MoonraftCryptography
 import MoonraftSettings
 import MoonraftStorage
 import MoonraftTOML
@@ -48,6 +49,12 @@ struct CheckCommand: ParsableCommand {
                 throw ConfigurationError(message: "\(whose)\(error)\(hint)")
             }
             for module in Program.modules { try module.check(loaded) { print("warning: \($0)") } }
+            // Only the options, because the keys may be on another machine.
+            do throws(JWTError) {
+                _ = try TokenOptions(authToken: loaded.configuration.auth.token)
+            } catch {
+                throw loaded.failure("auth.token", error.message)
+            }
             let users = loaded.configuration.auth.usersFile
             for warning in users.isEmpty ? [] : try DeclaredUsers.read(users).warnings { print("warning: \(warning)") }
             print("\(whose)configuration ok, \(plugins.set.plugins.count) plugins ok")

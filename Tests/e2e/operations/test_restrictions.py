@@ -40,6 +40,8 @@ def check(tmp_path, authority, binary):
     ("--trusted-ca-file @ca.crt", "--trusted-ca-file: keeps nobody out without TLS"),
     ("--client-cert-auth --trusted-ca-file @ca.crt", "use https:// in --listen-client-urls"),
     ("--peer-cert-allowed-cn a --peer-trusted-ca-file @ca.crt", "use https:// in --listen-peer-urls"),
+    ("--auth-token jwt,sign-method=ES256,priv-key=@server.key,tll=1m", 'unknown option "tll"'),
+    ("--auth-token simple,ttl=1m", 'expected "simple" or'),
 ])
 def test_a_combination_that_protects_nothing_is_an_error(check, flags, error):
     assert error in check(flags)

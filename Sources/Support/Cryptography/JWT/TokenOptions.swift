@@ -13,7 +13,7 @@ package struct TokenOptions: Equatable, Sendable {
     /// Nil if the value selects simple tokens.
     package init?(authToken value: String) throws(JWTError) {
         let parts = SettingText.list(value)
-        if parts.first == "simple" { return nil }
+        if parts.filter({ !$0.isEmpty }) == ["simple"] { return nil }
         guard parts.first == "jwt" else {
             throw JWTError("expected \"simple\" or \"jwt,sign-method=…\", found \"\(value)\"")
         }
@@ -45,6 +45,9 @@ package struct TokenOptions: Equatable, Sendable {
                 throw JWTError("ttl: \(error.message)")
             }
             guard lifetime > .zero else { throw JWTError("ttl must be longer than 0") }
+        }
+        if let unknown = values.keys.min() {
+            throw JWTError("unknown option \"\(unknown)\"; expected sign-method, pub-key, priv-key or ttl")
         }
     }
 }
