@@ -3,7 +3,6 @@
 import json
 
 import pytest
-
 from harness import SERVER_BINARY, Server, moonctl_binary, run
 from plugin_files import Plugins
 from terminals import Terminal
@@ -43,7 +42,7 @@ def on_a_terminal(words):
 
 
 def test_a_value_is_escaped_only_for_a_terminal(member):
-    assert on_a_terminal(command(member, "get", "/text")) == "/text\r\n%s\r\n" % SHOWN
+    assert on_a_terminal(command(member, "get", "/text")) == f"/text\r\n{SHOWN}\r\n"
     assert run(command(member, "get", "/text"), text=False).stdout == b"/text\n%s\n" % TEXT.encode()
 
 

@@ -7,9 +7,18 @@ import textwrap
 from pathlib import Path
 
 import pytest
-
 from certificates import Authority, SecureServer
-from harness import ROOT, SERVER_BINARY, Client, Command, Server, eventually, failure, moonctl_binary, run
+from harness import (
+    ROOT,
+    SERVER_BINARY,
+    Client,
+    Command,
+    Server,
+    eventually,
+    failure,
+    moonctl_binary,
+    run,
+)
 from plugin_files import Plugins
 
 pytestmark = pytest.mark.moonraft
@@ -120,8 +129,8 @@ def test_the_options_of_tokens_are_trimmed_and_their_key_may_be_indented(tmp_pat
 
 @pytest.mark.parametrize("path", ["~/data", "$HOME/data", "/srv/${USER}/data"])
 def test_a_path_for_a_shell_is_rejected(tmp_path, binary, path):
-    message = 'member.data-dir: ~ and variables are not expanded in "%s"' % path
-    code, output = check("--config", configure(tmp_path, '[member]\ndata-dir = "%s"\n' % path))
+    message = f'member.data-dir: ~ and variables are not expanded in "{path}"'
+    code, output = check("--config", configure(tmp_path, f'[member]\ndata-dir = "{path}"\n'))
     assert code == 1 and "moonraft.toml:2:" in output and message in output
     assert message in check("--data-dir=" + path)[1]
 
@@ -129,7 +138,7 @@ def test_a_path_for_a_shell_is_rejected(tmp_path, binary, path):
 def test_a_directory_may_really_have_such_a_name(tmp_path, binary):
     (tmp_path / "~").mkdir()
     for path in ("~/data", "data~", "a$b"):
-        assert check("--config", configure(tmp_path, '[member]\ndata-dir = "%s"\n' % path))[0] == 0
+        assert check("--config", configure(tmp_path, f'[member]\ndata-dir = "{path}"\n'))[0] == 0
 
 
 # ---------------------------------------------------------------------------------------------------------------
@@ -265,7 +274,7 @@ def test_a_transaction_does_not_wait_for_the_end_of_an_open_pipe(server):
 
 def test_an_import_skips_blank_lines_and_names_another_encoding(server, client, tmp_path):
     lines = [json.dumps({"key": "/import/" + name, "value": name}) for name in "ab"]
-    text = "%s\r\n\r\n  \r\n%s\r\n" % tuple(lines)
+    text = "{}\r\n\r\n  \r\n{}\r\n".format(*tuple(lines))
     assert moonctl(server, "import", stdin=MARK + text.encode()) == (0, "Imported 2 keys\n")
     assert client.range(b"/import/b").kvs[0].value == b"b"
     (tmp_path / "export").write_bytes(text.encode("utf-16"))
