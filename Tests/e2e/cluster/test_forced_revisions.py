@@ -6,7 +6,6 @@ Method: a follower misses the last writes of its cluster, and is then forced.
 import shutil
 
 import pytest
-
 from cluster import Cluster
 from clusters import FLAGS, leader_and_followers
 from harness import Server, compare, eventually, free_port, put_op
@@ -73,7 +72,7 @@ def test_a_copy_that_is_only_inspected_keeps_its_history_even_if_its_original_wa
 def test_the_only_voter_keeps_its_history(tmp_path, binary):
     member = Server(tmp_path).start()
     with member.client() as client:
-        client.call("Cluster.MemberAdd", peerURLs=["http://127.0.0.1:%d" % free_port()], isLearner=True)
+        client.call("Cluster.MemberAdd", peerURLs=[f"http://127.0.0.1:{free_port()}"], isLearner=True)
         first = client.put(b"key", b"1").header.revision
         client.put(b"key", b"2")
     member.stop()

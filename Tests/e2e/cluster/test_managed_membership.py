@@ -244,7 +244,7 @@ def test_a_waiting_member_follows_its_file(pods):
 @pytest.mark.parametrize("size", [1, 3])
 def test_a_cluster_that_has_lost_all_volumes_waits_beside_its_archive(pods, tmp_path, size):
     archive = tmp_path / "archive"
-    pods.form(size, '[backup]\nfolder = "%s"' % archive)
+    pods.form(size, f'[backup]\nfolder = "{archive}"')
     with pods[0].client() as client:
         await_revision(client.put(b"precious", b"v").header.revision, archive)
     for pod in pods[:size]:
@@ -261,7 +261,7 @@ def test_a_cluster_that_has_lost_all_volumes_waits_beside_its_archive(pods, tmp_
 
 
 def test_a_cluster_begins_empty_only_when_it_can_see_that_its_archive_is_empty(pods, tmp_path):
-    pods.configure(1, '[backup]\nfolder = "%s/volume/archive"' % tmp_path)
+    pods.configure(1, f'[backup]\nfolder = "{tmp_path}/volume/archive"')
     assert pods[0].spawn().waits_because("cannot be listed")
     (tmp_path / "volume").mkdir()
     pods.settle(1)

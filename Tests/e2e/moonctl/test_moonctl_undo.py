@@ -204,7 +204,7 @@ def test_a_time_before_the_first_write_of_a_running_cluster_is_the_empty_store(t
     eventually(lambda: time.time() > second)
     with single.client() as client:
         client.put(b"/first", b"v")
-        moment = datetime.fromtimestamp(second, timezone.utc).isoformat()
+        moment = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(second))
         run([moonctl_binary(), *single.ctl_flags, "undo", "/", "--to", moment, "--yes"])
         assert values(client, b"/") == {}
     single.stop()

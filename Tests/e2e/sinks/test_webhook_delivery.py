@@ -104,7 +104,7 @@ def test_a_forced_new_cluster_is_a_gap(tmp_path, binary, has_shared_set):
         survivor.flags.pop()
         hook.open()
         survivor.spawn()
-        eventually(lambda: "/config/new" in hook.keys(), 30)
+        eventually(lambda: any(event.get("subject") == "/config/new" for event in list(hook.events)), 30)
         assert [gap["reason"] for gap in gaps(hook)] == ["restored"]
         assert len({event["id"] for event in hook.events}) >= len(set(hook.keys())) + 1
 

@@ -355,7 +355,7 @@ def test_a_member_whose_peer_url_was_updated_goes_on_with_its_backups(start, tmp
     archived_put(server, directory, b"key")
     server.peer_port = free_port()
     with server.client() as client:
-        client.call("Cluster.MemberUpdate", ID=server.status().header.member_id, peerURLs=["http://127.0.0.1:%d" % server.peer_port])
+        client.call("Cluster.MemberUpdate", ID=server.status().header.member_id, peerURLs=[f"http://127.0.0.1:{server.peer_port}"])
     server.stop()
     archived_put(server.start(), directory, b"moved")
 
@@ -371,8 +371,8 @@ def test_an_interrupted_restore_leaves_no_decrypted_database(start, tmp_path, nu
     last.unlink()
     os.mkfifo(last)
     scratch.mkdir()
-    restore = subprocess.Popen([SERVER_BINARY, "backup", "restore", directory, "--identity", tmp_path / "key", "--scratch-dir", scratch,
-                                "--output", scratch / "restored.db"], preexec_fn=lambda: signal.signal(number, signal.SIG_DFL))
+    restore = subprocess.Popen(["env", "--default-signal", SERVER_BINARY, "backup", "restore", directory, "--identity", tmp_path / "key",
+                                "--scratch-dir", scratch, "--output", scratch / "restored.db"])
     try:
         eventually(lambda: list(scratch.glob("*/*")))
         restore.send_signal(number)

@@ -220,7 +220,7 @@ def guarded(tmp_path):
 
 
 def test_the_copy_of_an_etcd_with_client_certificates_has_no_open_port(guarded, trial):
-    address = "127.0.0.1:%d" % free_port()
+    address = f"127.0.0.1:{free_port()}"
     trial.spawn(guarded.url, *guarded.flags_of_link).says("Report:")
     assert listening_ports(trial) == [] and "Console:" not in trial.text
     command = re.search(r"Read: +moonctl (.*) KEY", trial.text)[1].split()
@@ -232,7 +232,7 @@ def test_the_copy_of_an_etcd_with_client_certificates_has_no_open_port(guarded, 
 
     config = trial.directory / "tls.toml"
     files = [guarded.authority.path(name) for name in ("server.crt", "server.key", "ca.crt")]
-    config.write_text('[client-tls]\ncert-file = "%s"\nkey-file = "%s"\ntrusted-ca-file = "%s"\n' % tuple(files))
+    config.write_text('[client-tls]\ncert-file = "{}"\nkey-file = "{}"\ntrusted-ca-file = "{}"\n'.format(*files))
     trial.start(guarded.url, *guarded.flags_of_link, "--listen", address, "--config", config)
     with SecureClient(address, guarded.authority, guarded.identity) as known, SecureClient(address, guarded.authority) as stranger:
         assert known.get(b"secret", serializable=True)
