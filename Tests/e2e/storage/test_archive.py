@@ -193,7 +193,7 @@ def test_age_reads_the_archive_and_a_member_cannot(start, tmp_path):
     assert "none of the given identities" in backup("verify", directory, "--identity", keys[2], check=False).stderr
     saved = tmp_path / "saved"
     saved.write_text(keys[0].read_text().replace("\n", " \r\n"), encoding="utf-8-sig")
-    assert "ok up to" in backup("verify", directory, "--identity", saved).stdout
+    assert ": ok, " in backup("verify", directory, "--identity", saved).stdout
     saved.write_text(keys[0].read_text(), encoding="utf-16")
     assert "line 1 is not UTF-8 text" in backup("verify", directory, "--identity", saved, check=False).stderr
     for key in keys[:2]:
