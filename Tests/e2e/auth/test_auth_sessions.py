@@ -5,6 +5,7 @@ Method: servers of their own, one of them with tokens that live for two seconds.
 
 import contextlib
 import itertools
+import random
 import threading
 import time
 
@@ -13,7 +14,8 @@ import pytest
 
 from accounts import (
     BAD_TOKEN, BOTH, DENIED, NO_USER, READ, add_user, bearing, permit, sign_in, switch_on, token)
-from harness import Server, failure, refused
+from harness import Client, Server, failure, refused
+from wire import M
 
 TTL = 2
 
@@ -178,3 +180,17 @@ def test_logins_succeed_while_roles_change(member, client):
     finally:
         stopping.set()
         script.join()
+
+
+@pytest.mark.moonraft
+def test_a_new_password_ends_the_download_of_a_snapshot(member):
+    with member.client() as root:
+        switch_on(root)
+        for number in range(24):
+            root.put(b"%d" % number, random.Random(number).randbytes(1 << 20))
+        # Without the probe the client's window stays small, so the member waits for the reader.
+        with Client(member.address, root.metadata, options=[("grpc.http2.bdp_probe", 0)]) as slow:
+            chunks = slow._call("Maintenance.Snapshot")(M.SnapshotRequest(), metadata=slow.metadata, timeout=60)
+            next(chunks)
+            root.call("Auth.UserChangePassword", name="root", password="new")
+            assert failure(list, chunks) == BAD_TOKEN
