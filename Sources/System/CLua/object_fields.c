@@ -234,13 +234,15 @@ static void answer_text(const moonraft_view *view, slice s, answer *a) {
 }
 
 // Whether this field of req would describe only one of several ops of the client. A policy would then miss the others.
-static int is_ambiguous(const moonraft_view *view, int code) {
+// For an admission hook, the key of a transaction that writes one key is clear, whatever else it reads.
+static int is_ambiguous(const moonraft_view *view, int code, int is_admission) {
     if (code < FIELD_OP && code != INTEGER(LEASE)) return 0;
     const view_op *first = view->ops;
     for (int i = 1; i < view->op_count; i++) {
         const view_op *op = &view->ops[i];
         if (op->author.count || op->op.kind == MOONRAFT_OP_LEASE_KEY) continue;
         if (code == INTEGER(LEASE) && first->op.kind != MOONRAFT_OP_PUT && op->op.kind != MOONRAFT_OP_PUT) continue;
+        if (code == OP_KEY && is_admission && (op->op.kind == MOONRAFT_OP_RANGE || op->op.kind == MOONRAFT_OP_COMPARE)) continue;
         int has_same_key = op->key.count == first->key.count && op->range_end.count == 0
             && memcmp(view_at(view, op->key), view_at(view, first->key), op->key.count) == 0;
         if (code != OP_KEY || !has_same_key) return 1;
@@ -250,7 +252,7 @@ static int is_ambiguous(const moonraft_view *view, int code) {
 
 int object_answer(const moonraft_view *view, int32_t kind, int32_t number, int code, answer *a) {
     *a = (answer){0};
-    if (kind == MOONRAFT_HANDLE_REQ && is_ambiguous(view, code)) return 0;
+    if (kind == MOONRAFT_HANDLE_REQ && is_ambiguous(view, code, 0)) return 0;
     if (kind != MOONRAFT_HANDLE_REQ && kind != MOONRAFT_HANDLE_ID && kind != MOONRAFT_HANDLE_OP) return 0;
     int index = kind == MOONRAFT_HANDLE_OP ? number : 0;
     int has_op = index < view->op_count;
@@ -302,7 +304,7 @@ int object_index(lua_State *L) {
         return luaL_error(L, "%s has no field '%s'", handle_kind_name(h->kind), lua_tostring(L, 2));
     int code = (int)(uintptr_t)lua_touserdata(L, -1);
     moonraft_view *view = object_view(L, h);
-    if (h->kind == MOONRAFT_HANDLE_REQ && is_ambiguous(view, code))
+    if (h->kind == MOONRAFT_HANDLE_REQ && is_ambiguous(view, code, vm_of(L)->phase != MOONRAFT_PHASE_AUTHZ))
         return luaL_error(L, "req.%s: this request has several operations; loop over req:ops()", lua_tostring(L, 2));
     if (vm_of(L)->noting) {
         if (code == FIELD_ROLES)

@@ -6,7 +6,7 @@ import grpc
 import pytest
 
 import accounts
-from harness import Server, compare, failure, moonctl_binary, put_op, run
+from harness import Server, compare, failure, moonctl_binary, put_op, range_op, run
 from plugin_files import Plugins, without_tests
 
 pytestmark = pytest.mark.moonraft
@@ -63,7 +63,7 @@ def test_the_key_of_a_request_never_stands_for_other_keys(plugins, start):
     member = start('[[plugin]]\nname = "guard"\n')
     with member.client() as client:
         client.put(b"/dev")
-        assert client.txn([compare(b"/dev", "VERSION", "EQUAL", 1)], [put_op(b"/dev")]).succeeded
+        assert client.txn([compare(b"/dev", "VERSION", "EQUAL", 1)], [put_op(b"/dev"), range_op(b"/prod")]).succeeded
         assert "protected" in failure(client.txn, success=[put_op(b"/prod")])[1]
         assert "could not be evaluated" in failure(client.txn, success=[put_op(b"/dev"), put_op(b"/prod")])[1]
     assert "loop over req:ops()" in moonctl(member, "plugin", "errors").stdout

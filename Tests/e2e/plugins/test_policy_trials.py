@@ -168,9 +168,10 @@ def test_replay_and_scan(server, client, plugins, tmp_path):
 
 STEPS = """
 return { admit_validate = function(req)
-  local old = kv.get(req.key)
+  local op = req:op(1)
+  local old = kv.get(op.key)
   return false, ("%s of %d, now %s of %d"):format(
-    req.kind, kv.revision(), old and old.value or "nothing", old and old.mod_revision or 0)
+    op.kind, kv.revision(), old and old.value or "nothing", old and old.mod_revision or 0)
 end }
 """
 

@@ -86,18 +86,21 @@ def test_a_stub_that_no_call_could_match_is_an_error(binary, tmp_path):
 
 
 def test_waiting_requests_share_a_call_and_delay_no_others(binary, tmp_path, other):
-    with member_with(tmp_path, other, options='timeout = "30s"\ncache = "0s"') as member:
+    with member_with(tmp_path, other, options='timeout = "30s"\ncache = "0s"\nmax_connections = 1') as member:
         clients = [member.client() for _ in range(4)]
         other.is_open.clear()
-        puts = [client.future("KV.Put", key=b"/ask/a", timeout=60) for client in clients * 5]
+        puts = [clients[0].future("KV.Put", key=b"/ask/a", timeout=60)]
+        eventually(lambda: other.calls)
+        # The response to the running call would be older than these requests, so they share the next one.
+        puts += [client.future("KV.Put", key=b"/ask/a", timeout=60) for client in clients * 5]
         eventually(lambda: metric(member, "waiting_requests") == len(puts))
         for client in clients:
             client.put(b"/other")
         other.is_open.set()
         assert len({put.result().header.revision for put in puts}) == len(puts)
-        assert len(other.calls) == 1
-        clients[0].put(b"/ask/a")
         assert len(other.calls) == 2
+        clients[0].put(b"/ask/a")
+        assert len(other.calls) == 3
 
 
 def test_a_burst_of_different_calls_is_served(binary, tmp_path, other):
