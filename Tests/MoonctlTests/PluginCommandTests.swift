@@ -96,7 +96,7 @@ import Testing
         try console.write("", to: "README")
         server.on("List", "head: 3 active: 2")
         server.on("PutSet", "number: 4")
-        let done = "Set 4 pushed: p 1.2.3\n`moonctl plugin activate` activates it\n"
+        let done = "Set 4 pushed: p 1.2.3\n  p: added\n`moonctl plugin activate` activates it\n"
         #expect(
             try console.run("plugin push p README") == Outcome(out: done, err: "Left out README: it is not a plugin\n"))
         let request = try pushedSet()

@@ -147,7 +147,8 @@ import Testing
         let fixture = try PluginFixture()
         let body = """
             local function eq(x, y) if x ~= y then error(tostring(x) .. ' is not ' .. tostring(y), 2) end end
-            eq(a.rpc, 'txn') eq(#a, 5) eq(a.write, true) eq(a.kind, 'compare') eq(a.key, '/c') eq(a.ttl, 0) eq(a.name, nil)
+            eq(a.rpc, 'txn') eq(#a, 5) eq(a.write, true) eq(a.ttl, 0) eq(a.name, nil)
+            for _, name in ipairs{ 'kind', 'key', 'value', 'lease' } do eq(pcall(function() return a[name] end), false) end
             local kinds = {} for i, op in a:ops() do kinds[i] = op.kind .. '@' .. op.path end
             eq(table.concat(kinds, ' '), 'compare@compare.0 put@success.0 range@success.1 delete_range@failure.0 put@failure.1.success.0')
             local c, p, r, d = a:op(1), a:op(2), a:op(3), a:op(4)

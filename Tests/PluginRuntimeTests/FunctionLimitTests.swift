@@ -124,7 +124,7 @@ import Testing
     }
 
     @Test func aKeyStaysInATextAlthoughAnIndexEntryHasItAsItsValue() throws {
-        let loop = try fixture.loop(hook: "admit_validate", body: "return false, a.key")
+        let loop = try fixture.loop(hook: "admit_validate", body: "return false, a:op(1).key")
         var request = put("/services/new", "some value")
         request.ops += put("/by-owner/ann/new", "/services/new").ops
         #expect(loop.validate(request, alice) == .deny(code: .invalidArgument, text: "plugin p: /services/new"))

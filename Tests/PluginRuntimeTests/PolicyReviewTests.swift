@@ -170,7 +170,8 @@ struct PolicyReviewTests {
     @Test func eachPluginIsAskedAndSeesWhatEarlierOnesWouldHaveChanged() throws {
         let hooks = [
             ("stamp", "admit_mutate", "r:op(1):set_value('stamped')"), ("first", "admit_validate", "return false"),
-            ("second", "admit_validate", "return false"), ("check", "admit_validate", "return r.value == 'stamped'"),
+            ("second", "admit_validate", "return false"),
+            ("check", "admit_validate", "return r:op(1).value == 'stamped'"),
         ]
         var bindings = ""
         for (order, (name, hook, lua)) in hooks.enumerated() {
@@ -205,7 +206,7 @@ struct PolicyReviewTests {
     }
 
     @Test func messagesAreBoundedAndHaveNoValues() throws {
-        try copy.bind(lua: #"return false, ('%s: "%s" in %s'):format(a.key, a.value:sub(2), a.value)"#)
+        try copy.bind(lua: #"local v = a:op(1).value return false, ('%s: "%s" in %s'):format(a.key, v:sub(2), v)"#)
         for letter in "abcdefghijklmnopqrstuvwxyz" { copy.put("key-\(letter)", "pin") }
         let findings = copy.judge().policies[0].findings
         #expect(findings[0].message == "key-a: <value> in <value>")

@@ -87,7 +87,7 @@ import Testing
             lua: """
                 return { admit_validate = function(req)
                   req:require{ prefix = "/t/", max_keys = 1, text = "one key is enough" }
-                  if req.lease ~= 0 then return lease.get(req.lease) ~= nil end
+                  if req:op(1).lease ~= 0 then return lease.get(req:op(1).lease) ~= nil end
                 end }
                 """)
         let past = EvaluatingStore.empty()
