@@ -32,7 +32,7 @@
 ---@alias moonraft.condition {key: string?, range_end: string?, prefix: string?, exists: boolean?, value: string?, version: integer?, create_revision: integer?, mod_revision: integer?, lease: integer?, result: "="|"!="|">"|"<"|nil, max_keys: integer?, min_keys: integer?, oldest: string?, max_bytes: integer?, max_deleted: integer?, max_ttl: integer?}
 ---@alias moonraft.requirement moonraft.condition|{any: moonraft.condition[]?, text: string, code: moonraft.code?}
 ---@alias moonraft.order "create_revision"|"mod_revision"|"version"
----@alias moonraft.lease {ttl: integer, remaining: integer, key_count: integer, keys: string[]?}
+---@alias moonraft.lease {ttl: integer, remaining: integer, key_count: integer, keys: string[]?, owner: string?}
 ---@alias moonraft.date {year: integer, month: integer, day: integer, hour: integer, min: integer, sec: integer, wday: integer, yday: integer, isdst: boolean, weekday: "monday"|"tuesday"|"wednesday"|"thursday"|"friday"|"saturday"|"sunday", offset: integer}
 ---@alias moonraft.protobuf_type "int32"|"int64"|"uint32"|"uint64"|"sint32"|"sint64"|"bool"|"enum"|"fixed32"|"sfixed32"|"float"|"fixed64"|"sfixed64"|"double"|"string"|"bytes"|"message"
 ---@alias moonraft.provider_options {query: table?, headers: table?, bearer: string|moonraft.secret|nil, form: table?, text: boolean?}
@@ -168,6 +168,34 @@ function hook.records(rec) end
 ---@param batch moonraft.event[]
 function hook.changes(batch) end
 
+---Only the roles of the cluster restrict the `external` callers of authn, so authentication must be on.
+---
+---May be called in init.
+function hook.cluster_roles() end
+
+---Reports a mistake in the value of `config` with this key, such as `rules[1].users`.
+---
+---May be called in init.
+---@param key string
+---@param text string
+function hook.mistake(key, text) end
+
+---Reports a prefix that is written like a pattern, or a guarded one outside `match.prefixes`. True if it has secret keys.
+---
+---May be called in init.
+---@param key string
+---@param prefix string
+---@param is_guarded? boolean
+---@return boolean
+function hook.check_prefix(key, prefix, is_guarded) end
+
+---Reports a Lua pattern that is malformed, or written like a regular expression.
+---
+---May be called in init.
+---@param key string
+---@param pattern string
+function hook.check_pattern(key, pattern) end
+
 ---@class jsonlib
 ---@field null lightuserdata the null value
 json = {}
@@ -220,6 +248,7 @@ function json.shape(fields, closed) end
 ---@param schema string|table|boolean
 ---@param options? {decoded: boolean?, schemas: table<string, string|table|boolean>?}
 ---@return (fun(document: any): string?)?
+---@return string?
 ---@return string?
 function json.schema(schema, options) end
 
@@ -803,7 +832,7 @@ local file = {}
 ---@return string
 function file:path() end
 
----The content, at most 1 MiB.
+---The content without a byte order mark, at most 1 MiB.
 ---
 ---May be called in init.
 ---@return string

@@ -353,6 +353,14 @@ groups:
           summary: "{{ $labels.instance }} cannot use a new certificate, secret or address."
           runbook_url: docs/operating/runbook.md#a-file-or-a-host-name-cannot-be-used
 
+      - alert: MoonraftBindingMistake
+        expr: moonraft_check_failing{check="binding-mistake"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A policy on {{ $labels.instance }} has a hole."
+          runbook_url: docs/operating/runbook.md#a-binding-has-a-mistake
+
       - alert: MoonraftKeySetStale
         expr: moonraft_check_failing{check="key-set-stale"} == 1
         for: 30m
