@@ -28,6 +28,8 @@ for script in scripts/*.sh .ci/run Tests/e2e/*.sh Tests/kubernetes/*.sh Tests/pr
     if [ -e "$script" ]; then bash -n "$script" || status=1; fi
 done
 
+"$(scripts/venv.sh smoke)" -m ruff check --quiet --no-cache || status=1
+
 # The layers of the targets, and their imports.
 scripts/check-targets.py || status=1
 

@@ -6,6 +6,7 @@ Method: a follower misses the last writes of its cluster, and is then forced.
 import shutil
 
 import pytest
+
 from cluster import Cluster
 from clusters import FLAGS, leader_and_followers
 from harness import Server, compare, eventually, free_port, put_op

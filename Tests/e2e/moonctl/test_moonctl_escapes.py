@@ -3,6 +3,7 @@
 import json
 
 import pytest
+
 from harness import SERVER_BINARY, Server, moonctl_binary, run
 from plugin_files import Plugins
 from terminals import Terminal

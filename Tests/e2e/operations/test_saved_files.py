@@ -7,6 +7,7 @@ import textwrap
 from pathlib import Path
 
 import pytest
+
 from certificates import Authority, SecureServer
 from harness import (
     ROOT,
