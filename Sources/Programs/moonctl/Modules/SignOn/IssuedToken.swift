@@ -11,7 +11,7 @@ struct IssuedToken: Codable, Equatable, Sendable {
     /// Reads a bare token, or an ExecCredential of Kubernetes. No error quotes the output, which may be a secret.
     init(output: [UInt8]) throws(TokenCommand.Problem) {
         let blank = Array(" \t\r\n".utf8)
-        var word = output.drop(while: blank.contains)
+        var word = TextFile.withoutMark(output[...]).drop(while: blank.contains)
         while let last = word.last, blank.contains(last) { word.removeLast() }
         var stated: Double?
         if word.first == UInt8(ascii: "{") {
