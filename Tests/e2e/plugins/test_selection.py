@@ -76,6 +76,7 @@ def test_a_guard_of_reads_judges_transactions_and_snapshots(start):
     with member.client() as client:
         client.txn(success=[put_op(b"/secrets/a"), range_op(b"/open")])
         assert failure(client.txn, success=[range_op(b"/secrets/a")]) == DENIED
+        assert failure(client.txn, [compare(b"/secrets/a", "VALUE", "GREATER", b"m")]) == DENIED
         assert failure(snapshot, client) == DENIED
 
 

@@ -53,7 +53,11 @@ package struct AuditLevels: Sendable {
         /// The calls whose operations it selects in a transaction; nil for all operations.
         let operations: RPCSet?
 
-        func selectsKind(of op: PluginOp) -> Bool { operations?.isDisjoint(with: op.kind.call) != true }
+        func selectsKind(of op: PluginOp) -> Bool {
+            // A rule that hides the new value of a key also hides the old one, with which a transaction compares it.
+            let call = op.kind == .compare && op.hasValue && level < .full ? RPCSet(.put) : op.kind.call
+            return operations?.isDisjoint(with: call) != true
+        }
     }
 
     /// The level of a record.

@@ -22,13 +22,13 @@ package struct PluginOp: Sendable, Equatable {
             }
         }
 
-        /// The call that has such an operation outside a transaction.
+        /// The call that has such an operation outside a transaction. A compare reads its keys.
         var call: RPCSet {
             switch self {
             case .put, .leaseKey: RPCSet(.put)
-            case .range: RPCSet(.range)
+            case .range, .compare: RPCSet(.range)
             case .deleteRange: RPCSet(.deleteRange)
-            case .compare, .watch: []
+            case .watch: []
             }
         }
 
