@@ -8,7 +8,7 @@ import pytest
 from google.protobuf import json_format
 from opentelemetry.proto.collector.logs.v1.logs_service_pb2 import ExportLogsServiceRequest
 
-from harness import ROOT, SERVER_BINARY, Server, eventually, run
+from harness import ROOT, SERVER_BINARY, Server, eventually, moonctl_binary, run
 from plugin_files import write_printed_files
 from receivers import Webhook
 from remote_sinks import started
@@ -42,7 +42,8 @@ def test_records_wait_until_a_broken_format_is_corrected(tmp_path, function, mis
         try:
             for number in range(5):
                 member.client().put(b"/%d" % number)
-            eventually(lambda: "format.%s failed" % function in member.log_text())
+            status = [moonctl_binary(), *member.ctl_flags, "sink", "status"]
+            eventually(lambda: "format.%s failed" % function in run(status, check=False).stdout)
             script.write_text(correct)
             member.signal(signal.SIGHUP)
             eventually(lambda: len({log["id"] for body in list(hook.events) for log in body.get("logs", [])

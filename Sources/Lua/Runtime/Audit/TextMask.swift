@@ -17,6 +17,10 @@ struct TextMask {
     init(_ record: AuditRecord, _ choice: AuditLevels.Choice, hashedPrefixes: [[UInt8]]) {
         guard record.hasTexts else { return }
         prefixes = hashedPrefixes + choice.hiddenKeys
+        for pair in record.decisions.flatMap({ $0.detail?.quoted ?? [] })
+        where choice.hiddenValues.contains(where: pair.key.starts(with:)) {
+            values.append(pair.value)
+        }
         for (i, op) in record.request.ops.enumerated() {
             if choice[i] < .keys || hashedPrefixes.contains(where: { op.key.starts(with: $0) }) {
                 keys += [op.key, op.rangeEnd]

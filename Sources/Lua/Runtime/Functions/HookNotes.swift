@@ -22,7 +22,7 @@ package struct HookNotes {
     /// Whether it has read metadata of the call. Its result is then valid only for this call.
     var hasReadMetadata = false
     /// The values that it has read last, which the log must not show.
-    var valuesRead: [[UInt8]] = []
+    var valuesRead: [PluginKeyValue] = []
     /// Secret values that it has read from the store.
     var secretsRead = SecretsRead()
     /// Whether it has got a secret value, from the store or from the request. What it writes then counts as secret.

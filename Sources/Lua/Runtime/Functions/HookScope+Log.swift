@@ -51,19 +51,33 @@ extension HookScope {
     /// Beyond this many, the older half of the values that a hook has read is forgotten.
     private static let maxValuesRead = 256
 
-    func noteRead(_ value: [UInt8]) {
-        guard value.count >= Self.shortestValue else { return }
+    func noteRead(_ pair: PluginKeyValue) {
+        guard pair.value.count >= SecretText.shortestChunk else { return }
         if notes.valuesRead.count == Self.maxValuesRead { notes.valuesRead.removeFirst(Self.maxValuesRead / 2) }
-        notes.valuesRead.append(value)
+        notes.valuesRead.append(pair)
     }
 
-    /// A plugin's message for the log: also without the values that it has read. A client may get those.
+    /// The pairs that the hook has read, if the text has a part of one of their values. Audit rules may hide these.
+    func pairsRead(quotedIn text: String) -> [PluginKeyValue] {
+        if notes.valuesRead.isEmpty { return [] }
+        var found = SecretText(Array(text.utf8))
+        found.findChunks(of: Array(notes.valuesRead.map(\.value).joined(separator: [0])))
+        return found.replaced == nil ? [] : notes.valuesRead
+    }
+
+    /// A plugin's message for the log: also without parts of values, and without those that it has read. A client may get them.
     func logged(_ text: String) -> String { String(decoding: logged(Array(text.utf8)), as: UTF8.self) }
 
     func logged(_ text: [UInt8]) -> [UInt8] {
         let text = withoutValues(text)
         var found = SecretText(text)
-        for value in notes.valuesRead { found.find(value) }
+        // The value of an index entry is a key.
+        let keys = Set(request.ops.map { HashedKey(bytes: $0.key) })
+        let values = (request.ops.map(\.value) + eventValues + notes.valuesRead.map(\.value)).filter {
+            $0.count >= SecretText.shortestChunk && !keys.contains(HashedKey(bytes: $0))
+        }
+        found.findChunks(of: Array(values.joined(separator: [0])), shortest: Self.shortestValue)
+        found.findShortWords(values.map { $0[...] }, shorterThan: Self.shortestValue)
         return found.replaced ?? text
     }
 

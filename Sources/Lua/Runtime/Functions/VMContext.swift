@@ -48,7 +48,7 @@ package final class VMContext: OptionContext {
     /// Whether the scripts may read the value of a key. A secret one is recorded, so it can be redacted from messages.
     func mayRead(_ kv: PluginKeyValue) -> Bool {
         if scope.environment.secrets.isEmpty || !scope.environment.secrets.cover(kv.key) {
-            scope.noteRead(kv.value)
+            scope.noteRead(kv)
             return true
         }
         if role == .events { return false }

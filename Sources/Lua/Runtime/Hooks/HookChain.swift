@@ -513,8 +513,10 @@ extension HookChain {
         if !text.isEmpty || !scope.notes.annotations.isEmpty || !scope.notes.providerCalls.isEmpty {
             detail = DecisionRecord.Detail(
                 text: text, annotations: scope.notes.annotations, traceback: exchange(&traceback, with: []),
-                requestClass: plugin.mode == .enforce ? scope.notes.requestClass : nil, calls: scope.notes.providerCalls
-            )
+                requestClass: plugin.mode == .enforce ? scope.notes.requestClass : nil,
+                calls: scope.notes.providerCalls,
+                quoted: scope.pairsRead(
+                    quotedIn: ([text] + scope.notes.annotations.map(\.value)).joined(separator: " ")))
         }
         records.append(
             DecisionRecord(

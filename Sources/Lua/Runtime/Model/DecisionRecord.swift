@@ -36,6 +36,8 @@ package struct DecisionRecord: Sendable {
         /// The class that an enforced plugin has given the request.
         package var requestClass: RequestClass?
         package var calls: [Call] = []
+        /// The stored pairs whose values the texts may quote.
+        var quoted: [PluginKeyValue] = []
     }
 
     /// What the hook has asked a provider. The query, the headers and the body are left out, because they can have credentials.

@@ -18,7 +18,7 @@ struct SecretsRead {
 /// longer one.
 struct SecretText {
     /// Shorter substrings also occur in ordinary words.
-    private static let shortestChunk = 4
+    static let shortestChunk = 4
     /// Messages can be truncated, so the first bytes of a value count as the value.
     private static let significantBytes = 16
 
@@ -50,7 +50,9 @@ struct SecretText {
     }
 
     /// Finds every substring of the value, such as one field of a JSON document.
-    mutating func findChunks(of value: [UInt8]) {
+    ///
+    /// - Parameter shortest: the length from which a part of the text counts.
+    mutating func findChunks(of value: [UInt8], shortest: Int = shortestChunk) {
         guard value.count >= Self.shortestChunk, text.count >= Self.shortestChunk else { return }
         // Values can be long, so most of their substrings are ruled out without a search.
         var mayHave = [Bool](repeating: false, count: 1 << 16)
@@ -64,9 +66,13 @@ struct SecretText {
             if mayHave[Self.place(chunk)] && chunks.contains(chunk) { found.insert(chunk) }
         }
         if found.isEmpty { return }
-        var ends: [Int] = []
-        Self.forEachChunk(of: text) { end, chunk in if found.contains(chunk) { ends.append(end) } }
-        for end in ends { mark(end - Self.shortestChunk..<end) }
+        var parts: [Range<Int>] = []
+        Self.forEachChunk(of: text) { end, chunk in
+            guard found.contains(chunk) else { return }
+            let start = parts.last?.upperBound == end - 1 ? parts.removeLast().lowerBound : end - Self.shortestChunk
+            parts.append(start..<end)
+        }
+        for part in parts where part.count >= shortest { mark(part) }
     }
 
     /// Finds the value as a whole, or its beginning.
@@ -80,9 +86,9 @@ struct SecretText {
         }
     }
 
-    /// Finds the values that are too short for ``findChunks(of:)``, where they are a word of their own.
-    mutating func findShortWords(_ values: some Sequence<ArraySlice<UInt8>>) {
-        let short = Set(values.filter { $0.count < Self.shortestChunk })
+    /// Finds the values that are too short for ``findChunks(of:shortest:)``, where they are a word of their own.
+    mutating func findShortWords(_ values: some Sequence<ArraySlice<UInt8>>, shorterThan limit: Int = shortestChunk) {
+        let short = Set(values.filter { $0.count < limit })
         if short.isEmpty { return }
         for word in text.split(whereSeparator: { $0 < 0x80 && isalnum(Int32($0)) == 0 }) where short.contains(word) {
             mark(word.indices)

@@ -1,7 +1,7 @@
 import MoonraftHTTPClient
 import MoonraftPluginSinks
 
-/// Makes what a receiver says fit for the log: one short line, without the sink's secrets. Error pages often repeat the
+/// Makes what a receiver says fit for its status: one short line, without the sink's secrets. Error pages often repeat the
 /// path or a token.
 struct ReceiverText {
     static let maxBytes = 512
