@@ -6,7 +6,7 @@ import grpc
 import pytest
 
 import accounts
-from harness import Server, compare, failure, moonctl_binary, put_op, range_op, run
+from harness import ROOT, Server, compare, eventually, failure, moonctl_binary, put_op, range_op, run
 from plugin_files import Plugins, without_tests
 
 pytestmark = pytest.mark.moonraft
@@ -111,6 +111,48 @@ def test_an_override_lock_lets_only_its_holder_pass(start):
     root.put(b"override/1", lease=root.grant(600).ID)
     root.put(b"/prod/a")
     assert "is protected" in failure(accounts.sign_in(member.address, "app").put, b"/prod/a")[1]
+
+
+def test_a_script_copies_a_stored_secret_only_to_a_secret_key(plugins, start):
+    plugins.write("copy", ["admit_mutate"], """return { admit_mutate = function(req)
+      local secret = kv.get("/secrets/a").value
+      kv.put(req.value, req.key == "/in/size" and #secret or "it is " .. secret)
+    end }""", 'capabilities = ["kv.read"]\nwrites = ["/open/", "/secrets/"]\n')
+    member = start('secret-prefixes = ["/secrets/"]\n[[plugin]]\nname = "copy"\nmatch.prefixes = ["/in/"]\n')
+    with member.client() as client:
+        client.put(b"/secrets/a", b"correct horse")
+        assert "copies a secret value" in failure(client.put, b"/in/copy", b"/open/a")[1]
+        client.put(b"/in/copy", b"/secrets/b")
+        client.put(b"/in/size", b"/open/a")
+        assert [pair.value for pair in client.prefix(b"/open/").kvs] == [b"13"]
+
+
+def test_a_plugin_for_all_keys_copies_no_part_of_a_secret(plugins, start):
+    plugins.write("copy", ["admit_mutate"], """return { admit_mutate = function(req)
+      kv.put("/last", json.get(req.value, "word") or req.value)
+    end }""", 'writes = ["/last"]\n')
+    member = start('secret-prefixes = ["/secrets/"]\n[[plugin]]\nname = "copy"\n')
+    with member.client() as client:
+        for value in (b"1234", b'{"word": "correct horse"}'):
+            assert "copies a secret value" in failure(client.put, b"/secrets/a", value)[1]
+            client.put(b"/open", value)
+
+
+def test_quoted_parts_of_values_stay_out_of_the_log_and_of_the_audit(plugins, start):
+    plugins.write("quote", ["admit_validate"], """return { admit_validate = function(req)
+      local stored = kv.get("/hidden/a")
+      if req.key == "/pin" then return false, "bad pin " .. req.value end
+      if req.key == "/field" then return false, "bad " .. json.decode(req.value).word .. ", not " .. stored.value:sub(2) end
+    end }""", 'capabilities = ["kv.read"]')
+    member = start("""[[plugin]]\nname = "quote"\n[[plugin]]\nname = "audit-log"\npath = "%s"\nconfig.level = "full"
+config.rules = [{ level = "keys", rpcs = ["put"], prefixes = ["/hidden/"] }]\n""" % (ROOT / "plugins/audit-log"))
+    with member.client() as client:
+        client.txn([compare(b"/hidden/a", "VALUE", "NOT_EQUAL", b"OLDPASSWORD")], failure=[put_op(b"/hidden/a", b"-NEWPASSWORD")])
+        assert failure(client.put, b"/pin", b"PIN4711")[1] == "plugin quote: bad pin PIN4711"
+        assert failure(client.put, b"/field", b'{"word": "OPENSESAME"}')[1] == "plugin quote: bad OPENSESAME, not NEWPASSWORD"
+    eventually(lambda: "bad pin <value>" in member.log_text() and "bad <value>, not <value>" in member.log_text())
+    audit = eventually(lambda: [text for text in [moonctl(member, "audit", "-w", "json").stdout] if "bad OPENSESAME, not <value>" in text])
+    assert "PASSWORD" not in audit[0]
 
 
 def test_a_push_shows_all_that_its_set_would_change_and_no_secret(tmp_path, plugins, start):

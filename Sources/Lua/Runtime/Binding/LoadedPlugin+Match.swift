@@ -35,6 +35,13 @@ extension LoadedPlugin {
     /// Whether a request is rejected if this plugin cannot write its audit record.
     var needsRecord: Bool { mode == .enforce && failurePolicy(.audit) == .closed }
 
+    /// A secret prefix to which it is bound, or from which it derives keys; nil if it sees secret keys at most among others.
+    var followedSecretPrefix: [UInt8]? {
+        let secrets = environment.secrets.prefixes
+        return secrets.first { secret in prefixes.contains { $0.starts(with: secret) } }
+            ?? KeyMatch.firstPrefix(of: secrets, overlapping: derived.flatMap(\.sources))
+    }
+
     /// What a snapshot is to this plugin: a read of each of its prefixes. Empty if it is bound to all keys.
     var readsOfSnapshot: [PluginOp] {
         prefixes.map { PluginOp(kind: .range, key: $0, rangeEnd: KeyInterval(prefix: $0).rangeEnd) }

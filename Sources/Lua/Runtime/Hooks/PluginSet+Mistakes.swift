@@ -20,7 +20,8 @@ extension LoadedPlugin {
         if (match.users != nil || match.roles != nil) && names.allSatisfy(\.isEmpty) {
             found.append(mistake(key, "it names nobody, so no request matches; leave it out to match every caller"))
         }
-        for name in names where name.contains("*") {
+        // A wildcard certificate has a name that begins with "*.".
+        for name in names where name.trimmingPrefix("*.").contains("*") {
             found.append(mistake(key, "\"\(name)\" is compared as a whole name, and is not a pattern"))
         }
         // Records are not all that a plugin with further hooks does.
@@ -48,7 +49,7 @@ extension LoadedPlugin {
     fileprivate var copiesOfSecrets: [BindingMistake] {
         let secrets = environment.secrets.prefixes
         guard hooks.contains(.admitMutate), shadowOf == nil,
-            let secret = KeyMatch.firstPrefix(of: secrets, overlapping: prefixes.isEmpty ? [[]] : prefixes),
+            let secret = followedSecretPrefix,
             let open = writes.first(where: { !secrets.contains(where: $0.starts(with:)) })
         else { return [] }
         let (from, to) = (HookScope.shown(secret), HookScope.shown(open))
