@@ -27,7 +27,7 @@ POLICY = """
 local out
 return {
   init = function() out = sink.open{ path = "feed.jsonl" } end,
-  authz = function(req) return not req.key or req.key:find("^/closed/") == nil, "closed" end,
+  authz = function(req) return #req == 0 or req:op(1).key:find("^/closed/") == nil, "closed" end,
   admit_validate = function(req)
     for _, op in req:ops() do
       if op.kind == "put" and op.value:find("^bad") then return false, "no such value: " .. op.value end

@@ -37,7 +37,7 @@ return {
     if cred.token:equals("of a host") and peer.address:match("^127.0.0.1:") then return { user = "alice" } end
   end,
   authz = function(req, id)
-    if id.source == "core" and req.key and req.key:find("both/for-plugins", 1, true) then return false, "local" end
+    if id.source == "core" and #req > 0 and req:op(1).key:find("both/for-plugins", 1, true) then return false, "local" end
     if (req.name or ""):find("guarded", 1, true) then return false, "guarded" end
   end,
 }
