@@ -13,6 +13,9 @@ end
 
 local function report_mistakes(name, rule)
   check_prefixes(name .. ".prefixes", rule.prefixes)
+  for _, user in ipairs(rule.users or {}) do
+    if user:find("%*", 2) then hook.mistake(name .. ".users", ('%q can never match: the only pattern is "*"'):format(user)) end
+  end
   local callers = (rule.users or rule.roles) and #(rule.users or {}) + #(rule.roles or {})
   if callers == 0 or rule.prefixes and #rule.prefixes == 0 or rule.rpcs and #rule.rpcs == 0 then
     hook.mistake(name, "an empty list matches no request; leave it out to match all")

@@ -74,7 +74,7 @@ function M.init(conf)
   rules = conf.rules
   for uri, file in pairs(conf.references) do references[uri] = file:read() end
   for i, rule in ipairs(rules) do
-    hook.check_prefix(("rules[%d].prefix"):format(i), rule.prefix, true)
+    hook.check_prefix(("rules[%d].prefix"):format(i), rule.prefix, "put")
     if (rule.file == nil) == (rule.key == nil) then return false, ("rules[%d]: set either file or key"):format(i) end
     if rule.key then
       schema_keys[rule.key] = rule.values

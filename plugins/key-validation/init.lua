@@ -185,7 +185,8 @@ end
 
 -- Reports what would load, and then not do what it says.
 local function report_mistakes(name, rule)
-  hook.check_prefix(name .. ".prefix", rule.prefix, true)
+  local guards_deletes = rule.protected == "delete" or rule.max_delete_keys or rule.delete_depth
+  hook.check_prefix(name .. ".prefix", rule.prefix, guards_deletes and "delete_range" or true)
   for i, pattern in ipairs(rule.patterns or {}) do hook.check_pattern(("%s.patterns[%d]"):format(name, i), pattern) end
   if rule.closed and not next(rule.fields or {}) then hook.mistake(name .. ".closed", "it has no effect without fields") end
   if rule.keys and rule.prefix ~= "" and rule.keys:gsub("^%^", ""):sub(1, #rule.prefix) == rule.prefix then

@@ -25,7 +25,8 @@ function M.init(conf)
   local mistake = objects.prepare(declared_objects)
   if mistake then return false, mistake end
   local known = {}
-  for _, prefix in ipairs(prefixes) do
+  for i, prefix in ipairs(prefixes) do
+    hook.check_prefix(("prefixes[%d]"):format(i), prefix)
     if prefix == OTHER then return false, "the prefix \"other\" is the label of everything else" end
     if known[prefix] then return false, ("the prefix %q is given twice"):format(prefix) end
     known[prefix] = true

@@ -4,7 +4,7 @@ local M, rules, code = {}, {}, nil
 function M.init(conf)
   rules, code = conf.rules, conf.code
   for number, rule in ipairs(rules) do
-    hook.check_prefix(("rules[%d].prefix"):format(number), rule.prefix, true)
+    hook.check_prefix(("rules[%d].prefix"):format(number), rule.prefix, "put")
     if not rule.keys and not rule.bytes then return false, ("rule %d sets neither keys nor bytes"):format(number) end
   end
 end

@@ -51,6 +51,7 @@ package final class PolicyEngine: Sendable {
     /// Serializes reloads. Otherwise quick reloads of the member's own plugins could outdate the slower load of a shared
     /// set again and again, while clients wait for that set.
     private let reloadTurn = Mutex(())
+    private let mistakesForNewerVersions = Mutex([BindingMistake]())
     /// A reload begins again if the cluster activates a set meanwhile.
     private static let maxReloadAttempts = 5
     /// Identifies this run of the process in audit records.
@@ -248,7 +249,16 @@ package final class PolicyEngine: Sendable {
     }
 
     /// The mistakes of the plugins in use.
-    package var mistakes: [BindingMistake] { holder.current.mistakes(hasUsers: hasUsers) }
+    package var mistakes: [BindingMistake] {
+        let own = holder.current.mistakes(hasUsers: hasUsers)
+        return own + mistakesForNewerVersions.withLock { $0 }.filter { !own.contains(where: $0.repeats) }
+    }
+
+    /// Call it when another shared set is in use. It runs Lua, and reads files.
+    func tryNewerVersions() {
+        let found = holder.current.shared.map { NewerVersions.mistakes(in: $0, folder: directory, environment) } ?? []
+        mistakesForNewerVersions.withLock { $0 = found }
+    }
 
     private var hasUsers: Bool { node.auth.isEnabled || node.status.requiresAuthentication.load(ordering: .relaxed) }
 

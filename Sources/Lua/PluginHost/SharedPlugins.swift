@@ -70,7 +70,13 @@ package final class SharedPlugins: Sendable {
         let handle = OwnedThread(name: "shared-plugins") { [self, handover = Handover(work)] in
             let work = handover.value
             var items: [Void] = []
+            var tried: UInt64 = 0
             while true {
+                if let activation = engine.holder.current.shared?.activation,
+                    exchange(&tried, with: activation) != activation
+                {
+                    engine.tryNewerVersions()
+                }
                 wakeUps.take(into: &items, deadline: Instant.now + Self.tickInterval)
                 items.removeAll()
                 if state.withLock({ $0.isStopping }) { return }

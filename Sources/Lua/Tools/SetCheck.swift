@@ -39,15 +39,19 @@ package enum SetCheck {
         } catch {
             throw problem(error, in: bindings, edited: edited)
         }
+        var rejected: [Problem] = []
         for mistake in set.mistakes() {
-            let isNew =
-                edited.contains { $0.id == mistake.plugin }
-                || pushed.contains { $0 == set[mistake.plugin]?.manifest.name }
-            if isNew {
-                throw problem(
-                    PluginError(location: mistake.location, message: mistake.message), in: bindings, edited: edited)
+            let found = problem(
+                PluginError(location: mistake.location, message: mistake.message), in: bindings, edited: edited)
+            let isPushed = pushed.contains { $0 == set[mistake.plugin]?.manifest.name }
+            if isPushed || edited.contains(where: { $0.id == mistake.plugin }) {
+                rejected.append(found)
+            } else {
+                warnings.withLock { $0.append(found.message) }
             }
-            warnings.withLock { $0.append("the binding \"\(mistake.plugin)\": \(mistake.message)") }
+        }
+        if let first = rejected.first {
+            throw Problem(message: rejected.map(\.message).joined(separator: "\n"), advice: first.advice)
         }
         for shadow in bindings where shadow.mode != .off {
             let hasOwnVersion = shadows[shadow.id].map { own in !packages.contains { $0.digest == own.digest } }
@@ -69,8 +73,11 @@ package enum SetCheck {
         }
         return Problem(
             message: "\(line ?? "")the binding \"\(binding.id)\": \(error.message)",
-            advice: "Correct it in the file of --bindings.")
+            advice: line == nil ? adviceForStoredBinding : "Correct it in the file of --bindings.")
     }
+
+    private static let adviceForStoredBinding =
+        "Pass a corrected table with --bindings; `moonctl plugin diff 0 N` prints those of set N."
 
     /// If a shadow cannot differ from its plugin, the operator has probably given the new version to both.
     private static func check(shadow: PluginBinding, of original: PluginBinding) throws(Problem) {

@@ -2,10 +2,8 @@ import MoonraftPluginRuntime
 import MoonraftTOML
 import MoonraftWire
 
-/// The differences between two sets of plugins, in a few lines for each binding. They show no secret.
+/// The differences between two sets of plugins, with a line for each value. They show no secret.
 enum SetChanges {
-    private static let maxLinesForBinding = 20
-
     /// - Parameter manifest: finds the manifest of a package. Without it, the values of `config` are hidden.
     static func lines(
         from old: Moonraftpb_PluginSet, to new: Moonraftpb_PluginSet,
@@ -22,12 +20,7 @@ enum SetChanges {
             lines +=
                 change(from: self.package(of: earlier, in: old), to: package).map { ["\(binding.id): \($0)"] } ?? []
             let schema = package.flatMap(manifest)?.config ?? []
-            let values = changes(from: earlier.table, to: binding.table, schema)
-            lines += values.prefix(maxLinesForBinding).map { "\(binding.id): \($0)" }
-            if values.count > maxLinesForBinding {
-                lines.append(
-                    "\(binding.id): \(values.count - maxLinesForBinding) more, which `moonctl plugin diff` shows")
-            }
+            lines += changes(from: earlier.table, to: binding.table, schema).map { "\(binding.id): \($0)" }
         }
         for library in new.packages where !after.contains(where: { $0.name == library.name }) {
             let earlier = old.packages.first { $0.name == library.name }
@@ -61,9 +54,7 @@ enum SetChanges {
             if leaf.isSecret(schema) { return "\(leaf.key) has a new value" }
             return "\(leaf.key) = \(leaf.text)" + (oldTexts[leaf.key].map { " (was \($0))" } ?? "")
         }
-        let all = set + before.filter { !newKeys.contains($0.key) }.map { "\($0.key) is removed" }
-        // A long configuration must not push the mode out of the output.
-        return all.filter { !$0.hasPrefix("config.") } + all.filter { $0.hasPrefix("config.") }
+        return set + before.filter { !newKeys.contains($0.key) }.map { "\($0.key) is removed" }
     }
 
     /// A value of a binding that holds no table.

@@ -44,6 +44,12 @@ MISTAKES = [
     ("key-validation", rule("patterns = ['^/app/my-shop']"), rule("patterns = ['^/app/.-my%-shop']"), "", "for a hyphen"),
     ("key-validation", rule("closed = true"), rule('closed = true, fields = { a = "any" }'), "", "without fields"),
     ("key-validation", rule("keys = '/app/a', json = true"), rule("keys = 'a', json = true"), "", "must not repeat"),
+    ("key-validation", rule("patterns = ['^/(a)%2']"), rule("patterns = ['^/(a)%1']"), "", "no capture"),
+    ("key-validation", rule('protected = "delete"'), rule("json = true"), 'match.rpcs = ["put"]', "match.rpcs leaves out"),
+    ("key-validation", 'match.prefixes = ["/a/*.json"]', 'match.users = ["*.example.com"]', "", "not a pattern"),
+    ("key-validation", 'match.prefixes = ["/a/,/b/"]', 'match.prefixes = ["/a,b/"]', "", "write a list"),
+    ("metrics", 'config.prefixes = ["/app/*"]', 'config.prefixes = ["/app/"]', "", "not a pattern"),
+    ("audit-log", 'config.rules = [{ level = "keys", users = ["a*"] }]', 'config.rules = [{ level = "keys", users = ["*"] }]', "", "never match"),
     ("quota", 'config.rules = [{ prefix = "/app/*", keys = 1 }]', rule("keys = 1"), "", "not a pattern"),
     ("json-schema", 'config.rules = [{ prefix = "/app/*", key = "/s" }]', rule('key = "/s"'), "", "not a pattern"),
     ("auth", deny("users = []"), deny('users = [], roles = ["guest"]'), "", "names nobody"),
@@ -79,7 +85,7 @@ def test_a_secret_prefix_is_no_pattern(tmp_path):
 
 
 @pytest.mark.parametrize("follows, writes, is_rejected", [
-    (["/secrets/db/"], "/previous/", True), (["/"], "/previous/", True), ([], "/previous/", True),
+    (["/secrets/db/"], "/previous/", True), (["/a/", "/secrets/"], "/previous/", True), (["/"], "/previous/", False),
     (["/secrets/"], "/copies/old/", False), (["/config/"], "/previous/", False)])
 def test_a_plugin_that_follows_secrets_writes_only_secret_keys(tmp_path, follows, writes, is_rejected):
     package = Plugins(tmp_path).write("copy", ["admit_mutate"], "return { admit_mutate = function() end }", 'writes = ["%s"]' % writes)
@@ -125,6 +131,24 @@ def test_a_push_names_the_line_in_the_bindings_or_in_the_code(tmp_path):
         assert done.returncode == 1 and "guard/init.lua:2: in the pattern" in done.stderr
     for pattern in ('"^/my%-shop/(.-)|"', '"/my-shop/[", 1, true'):
         assert moonctl(member, "plugin", "push", plugins.write("guard", ["admit_validate"], code % pattern)).stderr == ""
+    guard = plugins.write("guard", ["admit_validate"], 'return { admit_validate = function(req) return not req:op(1):touches("/a/*") end }')
+    assert "guard/init.lua:1:" in moonctl(member, "plugin", "push", guard, check=False).stderr
+    member.stop()
+
+
+def test_doctor_reports_what_the_newer_version_of_a_stored_plugin_would_reject(tmp_path):
+    plugins = Plugins(tmp_path)
+    member = Server(tmp_path, config=plugins.bind("")).start()
+    guard = plugins.write("guard", ["init"], "return { init = function() end }", '[config.prefix]\ntype = "string"\n')
+    (tmp_path / "set.toml").write_text('[[plugin]]\nname = "guard"\nconfig.prefix = "/prod/*"\n')
+    moonctl(member, "plugin", "push", guard, "--bindings", tmp_path / "set.toml")
+    moonctl(member, "plugin", "activate")
+    member.stop()
+    (guard / "init.lua").write_text('return { init = function(conf) hook.check_prefix("prefix", conf.prefix) end }')
+    (guard / "plugin.toml").write_text((guard / "plugin.toml").read_text().replace("1.0.0", "1.1.0"))
+    member.start()
+    eventually(lambda: "config.prefix" in moonctl(member, "doctor", check=False).stdout, 30)
+    assert "plugin diff" in moonctl(member, "plugin", "push", guard, check=False).stderr
     member.stop()
 
 

@@ -8,7 +8,7 @@ package struct SharedBindings: Sendable {
     package let set: UInt64
     package let bindings: [PluginBinding]
     /// By name.
-    private let packages: [String: PluginPackage]
+    private var packages: [String: PluginPackage]
     /// The versions that only a shadow runs, by its id.
     private let shadows: [String: PluginPackage]
 
@@ -49,6 +49,13 @@ package struct SharedBindings: Sendable {
         where !bindings.contains(where: { $0.id == id && $0.name == package.name && $0.shadowOf != nil }) {
             throw PluginError(message: "the set has a version of \(package.name) for \"\(id)\", but no such shadow")
         }
+    }
+
+    /// The same bindings with other versions of their packages.
+    package func replacing(_ others: [PluginPackage]) -> SharedBindings {
+        var changed = self
+        for other in others { changed.packages[other.name] = other }
+        return changed
     }
 
     /// The version that one of the bindings runs.

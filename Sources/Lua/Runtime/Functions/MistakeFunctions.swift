@@ -10,16 +10,22 @@ enum MistakeFunctions {
             problem = LuaPattern.problem(text, isForKeys: true).map { "in this Lua pattern, \($0)" }
         } else if function == .hookCheckPrefix {
             let prefix = Array(text.utf8)
-            problem = PrefixText.problem(prefix)
-            let isSeen =
-                plugin.prefixes.isEmpty || KeyMatch.firstPrefix(of: [prefix], overlapping: plugin.prefixes) != nil
-            if problem == nil, call.any(2) == .boolean(true), !isSeen {
-                problem = "\"\(HookScope.shown(prefix))\" is outside match.prefixes, so the plugin never sees its keys"
-            }
+            problem = PrefixText.problem(prefix) ?? whyUnguarded(prefix, against: call.any(2), by: plugin)
             call.push(KeyMatch.firstPrefix(of: [prefix], overlapping: plugin.environment.secrets.prefixes) != nil)
         }
         // `init` runs again in every VM.
         if context.isCheck, let problem { plugin.report(plugin.mistake("config.\(key)", problem)) }
+    }
+
+    /// - Parameter call: `true`, or the name of a call. With any other value, the prefix need not be guarded.
+    private static func whyUnguarded(_ prefix: [UInt8], against call: LuaValue, by plugin: LoadedPlugin) -> String? {
+        let kind = call.string.flatMap(RPCKind.init(name:))
+        guard kind != nil || call == .boolean(true) else { return nil }
+        if !plugin.prefixes.isEmpty, KeyMatch.firstPrefix(of: [prefix], overlapping: plugin.prefixes) == nil {
+            return "\"\(HookScope.shown(prefix))\" is outside match.prefixes, so the plugin never sees its keys"
+        }
+        guard let kind, plugin.match.rpcs?.isDisjoint(with: RPCSet([kind, .txn])) == true else { return nil }
+        return "its guard needs the call \"\(kind.name)\", which match.rpcs leaves out"
     }
 }
 
@@ -34,9 +40,9 @@ extension HostFunction {
         case .hookCheckPrefix:
             Definition(
                 "hook", "check_prefix", [.initialize],
-                [key, .init("prefix", "string"), .init("is_guarded?", "boolean")],
+                [key, .init("prefix", "string"), .init("guarded?", "boolean|moonraft.rpc")],
                 returns: ["boolean"],
-                "Reports a prefix that is written like a pattern, or a guarded one outside `match.prefixes`. "
+                "Reports a prefix that is written like a pattern, or a guarded one whose keys, or whose call, the binding does not select. "
                     + "True if it has secret keys.")
         case .hookCheckPattern:
             Definition(

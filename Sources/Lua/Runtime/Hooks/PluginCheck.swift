@@ -12,7 +12,7 @@ package enum PluginCheck {
     package static func run(_ plugin: LoadedPlugin) throws(PluginError) {
         try syntax(plugin.package, tests: false)
         for lintError in PluginLint.errors(plugin.package, plugin.manifest).prefix(maxErrors) {
-            if lintError.isOfPattern {
+            if lintError.isMistake {
                 plugin.report(
                     BindingMistake(
                         plugin: plugin.id, location: plugin.binding.location,

@@ -111,6 +111,11 @@ extension LuaReader {
             let values = try arguments()
             let count = values.count
             notePattern(line, of: name, values)
+            if name == "touches" || name == "within", case .object("op") = owner,
+                case .literal(let prefix) = values.first
+            {
+                noteMistake(line, PrefixText.problem(Array(prefix.utf8)))
+            }
             // A call at the end can pass any number of values: `f()`, `f{}`, `f""`.
             let last = tokens[at - 2]
             let isCall = [")", "...", "}"].contains(last.text) || (last.kind == .text && tokens[at - 3].kind == .name)
@@ -140,9 +145,12 @@ extension LuaReader {
             case .literal(let pattern) = arguments.first,
             let problem = LuaPattern.problem(pattern, isForKeys: false)
         else { return }
-        errors.append(
-            LuaLintError(
-                file: source.path, line: line, message: "in the pattern \"\(pattern)\", \(problem)", isOfPattern: true))
+        noteMistake(line, "in the pattern \"\(pattern)\", \(problem)")
+    }
+
+    private mutating func noteMistake(_ line: Int, _ problem: String?) {
+        guard let problem else { return }
+        errors.append(LuaLintError(file: source.path, line: line, message: problem, isMistake: true))
     }
 
     private mutating func arguments() throws(Lost) -> [LuaShape] {

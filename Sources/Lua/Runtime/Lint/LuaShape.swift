@@ -52,8 +52,8 @@ package struct LuaLintError: Sendable, Equatable, CustomStringConvertible {
     package let message: String
     /// The name that is missing, if a portable library may use it in code that never runs here.
     var unavailable: String?
-    /// Whether it is about a pattern, which may match nothing without raising an error.
-    var isOfPattern = false
+    /// Whether it is about a pattern or a prefix, which may match nothing without raising an error.
+    var isMistake = false
 
     package var description: String { "\(file):\(line): \(message)" }
 }

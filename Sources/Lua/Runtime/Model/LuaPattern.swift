@@ -6,16 +6,19 @@ enum LuaPattern {
     ///   a mistake, too.
     static func problem(_ pattern: String, isForKeys: Bool) -> String? {
         var rest = Substring(pattern).unicodeScalars
+        var captures = 0
         var openCaptures = 0
         var previousLiteral: Unicode.Scalar?
         while let item = rest.popFirst() {
             var literal: Unicode.Scalar?
             switch item {
             case "%":
-                if let problem = skipEscape(&rest) { return problem }
+                if let problem = skipEscape(&rest, captures: captures) { return problem }
             case "[":
                 if let problem = skipSet(&rest, isForKeys: isForKeys) { return problem }
-            case "(": openCaptures += 1
+            case "(":
+                captures += 1
+                openCaptures += 1
             case ")":
                 guard openCaptures > 0 else { return "a \")\" has no \"(\"" }
                 openCaptures -= 1
@@ -32,14 +35,16 @@ enum LuaPattern {
         return openCaptures > 0 ? "a \"(\" has no \")\"" : nil
     }
 
-    private static func skipEscape(_ rest: inout Substring.UnicodeScalarView) -> String? {
+    private static func skipEscape(_ rest: inout Substring.UnicodeScalarView, captures: Int) -> String? {
         switch rest.popFirst() {
         case nil: return "it ends with \"%\""
         case "b":
             guard rest.popFirst() != nil, rest.popFirst() != nil else { return "\"%b\" needs two characters" }
             return nil
         case "f": return rest.first == "[" ? nil : "\"%f\" needs a set"
-        default: return nil
+        case let item?:
+            guard let number = Int(String(item)), number == 0 || number > captures else { return nil }
+            return "\"%\(number)\" refers to no capture"
         }
     }
 

@@ -6,7 +6,8 @@ package enum PrefixText {
     package static func problem(_ prefix: [UInt8]) -> String? {
         let text = String(decoding: prefix, as: UTF8.self)
         let shown = text.quotedForJSON
-        if text.hasSuffix("*") || text.contains("*/") || text.hasPrefix("^") {
+        if text.contains(",/") || text.contains(", /") { return "\(shown) is one prefix; write a list for several" }
+        if text.hasSuffix("*") || text.hasPrefix("^") || ["*/", "/*", ".+"].contains(where: text.contains) {
             return
                 "\(shown) is compared byte by byte, and is not a pattern; write only the text with which the keys begin"
         }
