@@ -180,14 +180,14 @@ function hook.cluster_roles() end
 ---@param text string
 function hook.mistake(key, text) end
 
----Reports a prefix that is written like a pattern, or a guarded one outside `match.prefixes`. True if it has secret keys.
+---Reports a prefix that is written like a pattern, or a guarded one whose keys, or whose call, the binding does not select. True if it has secret keys.
 ---
 ---May be called in init.
 ---@param key string
 ---@param prefix string
----@param is_guarded? boolean
+---@param guarded? boolean|moonraft.rpc
 ---@return boolean
-function hook.check_prefix(key, prefix, is_guarded) end
+function hook.check_prefix(key, prefix, guarded) end
 
 ---Reports a Lua pattern that is malformed, or written like a regular expression.
 ---
