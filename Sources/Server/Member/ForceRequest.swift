@@ -6,6 +6,7 @@ import MoonraftNode
 import MoonraftPeering
 import MoonraftSettings
 import MoonraftStateMachine
+import MoonraftTOML
 import NIOPosix
 
 /// Decides whether `force-new-cluster` takes effect. A setting tends to stay, and at every start it would drop the members
@@ -28,15 +29,20 @@ package struct ForceRequest {
     /// Whether this is a copy that an operator only looks into: it ignores the settings of its cluster, and serves only this
     /// machine, at an address that the cluster's clients do not know.
     private func isInspected() throws -> Bool {
+        try isSecluded && ForceNewCluster.servesElsewhere(NodeOptions(settings))
+    }
+
+    private var isSecluded: Bool {
         let ignoresCluster = loaded.table.sections.compactMap { $0 as? any OverridingSection }
             .contains { $0.overrides(in: NamedRecords(), of: settings) == nil }
-        guard ignoresCluster, settings.wantedMembers == nil,
-            settings.clients.listeners.allSatisfy({
+        return ignoresCluster && settings.wantedMembers == nil
+            && settings.clients.listeners.allSatisfy {
                 $0.isUnixSocket || $0.bindHost == "::1" || $0.bindHost.hasPrefix("127.")
-            })
-        else { return false }
-        return try ForceNewCluster.servesElsewhere(NodeOptions(settings))
+            }
     }
+
+    /// Exists in a directory that has been forced without raising its revision.
+    private var inspectedMarker: String { settings.member.dataDirectory + "/member/inspected" }
 
     private var isUsedUp: Bool { access(marker, F_OK) == 0 }
 
@@ -70,6 +76,13 @@ package struct ForceRequest {
 
     /// Separates the member from its cluster, if the settings ask for it. Call it before the data directory is opened.
     func carryOut() throws {
+        guard isSecluded || access(inspectedMarker, F_OK) != 0 else {
+            throw ConfigurationError(
+                message:
+                    "this data directory is an inspected copy, and would give revisions to clients a second time. To build "
+                    + "a cluster on it, run `moonraft snapshot save --data-dir` and restore that snapshot; to read it again, "
+                    + "start it on a local address with --cluster.allow-apply=false")
+        }
         guard isGiven else { return follow(hasLeader: false) }
         let isInspected = try isInspected()
         // A copy may have the marker of its original.
@@ -82,6 +95,7 @@ package struct ForceRequest {
             if DataDirectory.hasData(settings.member.dataDirectory, disk: PosixDisk()) { try useUp() }
             return warnOfQuorum()
         }
+        if isInspected { try PosixDisk().replaceFile(inspectedMarker, with: [], syncing: .fileAndDirectory) }
         let outcome = try ForceNewCluster.run(NodeOptions(settings), isInspected: isInspected)
         try useUp()
         guard let done = outcome else {
@@ -90,7 +104,7 @@ package struct ForceRequest {
         if let loss = done.logLoss {
             logger.error("discarded a damaged part of the log", metadata: ["reason": "\(loss)"])
         }
-        if isInspected { logger.warning("this copy keeps its revisions, so it must not replace the cluster") }
+        if isInspected { logger.warning("this copy keeps its revisions, so it cannot replace the cluster") }
         logger.warning(
             "this member continues alone; from now on, start it without --force-new-cluster",
             metadata: [

@@ -9,7 +9,7 @@ import pytest
 
 from cluster import Cluster
 from clusters import FLAGS, leader_and_followers
-from harness import Server, compare, eventually, free_port, put_op
+from harness import Server, compare, eventually, free_port, put_op, run_to_end
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
 FORCE = ["--force-new-cluster"]
@@ -68,6 +68,11 @@ def test_a_copy_that_is_only_inspected_keeps_its_history_even_if_its_original_wa
     with copy.start().client() as client:
         assert client.get(b"kept", revision=survivor.first).value == b"1" and client.revision() == survivor.first + 1
     copy.stop()
+    copy.start().stop()
+    for flags in ([], FORCE):
+        copy.flags = flags
+        status, output = run_to_end(copy)
+        assert status == 1 and "is an inspected copy" in output
 
 
 def test_the_only_voter_keeps_its_history(tmp_path, binary):
