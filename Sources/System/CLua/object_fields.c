@@ -238,6 +238,8 @@ static void answer_text(const moonraft_view *view, slice s, answer *a) {
 static int is_ambiguous(const moonraft_view *view, int code, int is_admission) {
     if (code < FIELD_OP && code != INTEGER(LEASE)) return 0;
     const view_op *first = view->ops;
+    // Outside a transaction, there is one lease, but its end can have 100,000 ops.
+    if (view->op_count < 2 || (code == INTEGER(LEASE) && first->path.count == 0)) return 0;
     for (int i = 1; i < view->op_count; i++) {
         const view_op *op = &view->ops[i];
         if (op->author.count || op->op.kind == MOONRAFT_OP_LEASE_KEY) continue;
