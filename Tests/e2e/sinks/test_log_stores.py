@@ -8,7 +8,7 @@ import json
 
 import pytest
 
-from harness import ROOT, Server, eventually
+from harness import ROOT, Server, eventually, moonctl_binary, run
 from log_stores import ClickHouse, Nginx, OpenSearch
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.long, pytest.mark.timeout(1500)]
@@ -102,7 +102,8 @@ def test_changes_wait_for_a_closed_index(tmp_path, opensearch):
     with sending(tmp_path, opensearch, ["change-feed"]) as member, member.client() as client:
         for key in (b"/a", b"/b", b"/c"):
             client.put(key)
-        eventually(lambda: "index_closed_exception" in member.log_text(), 60)
+        status = [moonctl_binary(), *member.ctl_flags, "sink", "status"]
+        eventually(lambda: "index_closed_exception" in run(status, check=False).stdout, 60)
         opensearch.request("POST", "/records/_open")
         eventually(lambda: sorted(record["key"] for record in opensearch.records()) == ["/a", "/b", "/c"], 60, 0.5)
         assert not dead_letters(member)

@@ -13,7 +13,7 @@ import boto3
 import pytest
 
 from archives import age_key, archived_keys, await_revision, backup
-from harness import Server, eventually
+from harness import Server, eventually, free_port
 from s3_servers import KEY, SECRET, S3Server, minio, rclone, seaweedfs, slow_line
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.long, pytest.mark.timeout(900)]
@@ -40,8 +40,12 @@ def start_bucket(tmp_path_factory, cleanup):
 
 @pytest.fixture
 def start_member(tmp_path, cleanup):
+    # At another peer URL, the data directory would count as a copy.
+    peer_port = free_port()
+
     def start(variables, *flags):
         member = Server(tmp_path, flags=["--backup.folder", LOCATION, *flags], env=variables)
+        member.peer_port = peer_port
         cleanup.callback(member.stop)
         return member.start()
     return start
@@ -77,7 +81,7 @@ def test_an_encrypted_archive_is_written_in_parts_restored_and_expired(start_buc
     member.stop()
     assert archived_keys(revision - 1, LOCATION, "--identity", key, variables=bucket.variables) == {**values, b"a": b"1"}
 
-    first = bucket.names(PREFIX + "moonraft-")[0]
+    first = next(name for name in bucket.names(PREFIX + "moonraft-") if name.endswith(".age"))
     member = start_member(bucket.variables, *encrypted, "--backup.interval", "5s", "--backup.keep", "1")
     eventually(lambda: first not in bucket.names(PREFIX), 120, 0.5)
     member.stop()
