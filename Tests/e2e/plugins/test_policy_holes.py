@@ -155,6 +155,17 @@ config.rules = [{ level = "keys", rpcs = ["put"], prefixes = ["/hidden/"] }]\n""
     assert "PASSWORD" not in audit[0]
 
 
+def test_a_stored_value_stays_out_of_the_log_beside_a_large_request(plugins, start):
+    plugins.write("quote", ["admit_validate"], """return { admit_validate = function(req)
+      if req.key == "/large" then return false, "it is " .. kv.get("/stored").value end
+    end }""", 'capabilities = ["kv.read"]')
+    member = start('[[plugin]]\nname = "quote"\n')
+    with member.client() as client:
+        client.put(b"/stored", b"OPENSESAME")
+        assert failure(client.put, b"/large", b"x" * (1 << 20))[1] == "plugin quote: it is OPENSESAME"
+    eventually(lambda: "it is <value>" in member.log_text())
+
+
 def test_a_push_shows_all_that_its_set_would_change_and_no_secret(tmp_path, plugins, start):
     member = start()
     lua = "return { admit_validate = function() end }"

@@ -57,12 +57,31 @@ extension HookScope {
         notes.valuesRead.append(pair)
     }
 
-    /// The pairs that the hook has read, if the text has a part of one of their values. Audit rules may hide these.
+    /// The keys that the hook has read, with the parts of the text that may quote their values. Audit rules may hide these.
+    /// A record can wait in a queue, so it does not keep the values themselves.
     func pairsRead(quotedIn text: String) -> [PluginKeyValue] {
-        if notes.valuesRead.isEmpty { return [] }
+        guard !notes.valuesRead.isEmpty, text.utf8.count >= SecretText.shortestChunk else { return [] }
         var found = SecretText(Array(text.utf8))
-        found.findChunks(of: Array(notes.valuesRead.map(\.value).joined(separator: [0])))
-        return found.replaced == nil ? [] : notes.valuesRead
+        found.findChunks(of: Self.joined(notes.valuesRead.map(\.value), maxBytes: SecretsRead.maxBytes))
+        let parts = found.parts
+        if parts.isEmpty { return [] }
+        return notes.valuesRead.map { pair in
+            var pair = pair
+            pair.value = parts
+            return pair
+        }
+    }
+
+    /// A hook may log a line for each event of a large batch, so a line is compared in part with only this many bytes of values.
+    private static let maxBytesForLogLine = 32 << 10
+
+    private static func joined(_ values: [[UInt8]], maxBytes: Int) -> [UInt8] {
+        var bytes: [UInt8] = []
+        for value in values where bytes.count < maxBytes {
+            bytes += value.prefix(maxBytes - bytes.count)
+            bytes.append(0)
+        }
+        return bytes
     }
 
     /// A plugin's message for the log: also without parts of values, and without those that it has read. A client may get them.
@@ -73,10 +92,11 @@ extension HookScope {
         var found = SecretText(text)
         // The value of an index entry is a key.
         let keys = Set(request.ops.map { HashedKey(bytes: $0.key) })
-        let values = (request.ops.map(\.value) + eventValues + notes.valuesRead.map(\.value)).filter {
-            $0.count >= SecretText.shortestChunk && !keys.contains(HashedKey(bytes: $0))
+        let values = (request.ops.map(\.value) + notes.valuesRead.reversed().map(\.value) + eventValues).filter {
+            $0.count >= SecretText.shortestChunk && (keys.isEmpty || !keys.contains(HashedKey(bytes: $0)))
         }
-        found.findChunks(of: Array(values.joined(separator: [0])), shortest: Self.shortestValue)
+        for pair in notes.valuesRead where pair.value.count >= Self.shortestValue { found.find(pair.value) }
+        found.findChunks(of: Self.joined(values, maxBytes: Self.maxBytesForLogLine), shortest: Self.shortestValue)
         found.findShortWords(values.map { $0[...] }, shorterThan: Self.shortestValue)
         return found.replaced ?? text
     }

@@ -36,7 +36,7 @@ package struct DecisionRecord: Sendable {
         /// The class that an enforced plugin has given the request.
         package var requestClass: RequestClass?
         package var calls: [Call] = []
-        /// The stored pairs whose values the texts may quote.
+        /// The stored keys whose values the texts may quote, each with those parts of the texts.
         var quoted: [PluginKeyValue] = []
     }
 

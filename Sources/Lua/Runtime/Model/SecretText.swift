@@ -44,6 +44,9 @@ struct SecretText {
         return out
     }
 
+    /// The text with a zero in place of each byte that is not secret; empty if none is.
+    var parts: [UInt8] { zip(text, isSecret).map { $1 ? $0 : 0 } }
+
     private mutating func mark(_ range: Range<Int>) {
         if isSecret.isEmpty { isSecret = [Bool](repeating: false, count: text.count) }
         for i in range { isSecret[i] = true }
