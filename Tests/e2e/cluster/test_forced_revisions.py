@@ -21,9 +21,12 @@ def survivor(tmp_path, binary):
     """All members are down. This one has `kept` only in its log, and lacks the revisions up to `seen`."""
     with Cluster(tmp_path, 3, [*FLAGS, "--backend-batch-interval", "60s"]) as cluster:
         leader, (member, other) = leader_and_followers(cluster.start())
+        # A member may serve a write that only the others have on disk, unless the majority needs it.
+        other.freeze()
         member.first = leader.client.put(b"kept", b"1").header.revision
         assert leader.client.txn([compare(b"kept", "MOD", "EQUAL", member.first)], [put_op(b"kept", b"2")]).succeeded
-        assert member.client.get(b"kept").value == b"2"
+        other.wake()
+        assert other.client.get(b"kept").value == member.client.get(b"kept").value == b"2"
         member.kill()
         member.seen = max(leader.client.put(b"lost").header.revision for _ in range(5))
         leader.kill()
