@@ -15,7 +15,7 @@ let modules = [
         [
             "CMoonraftCurl", "CMoonraftSupport", "CMoonraftZstd", "MoonraftBolt", "MoonraftCryptography",
             "MoonraftDisk", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftMember", "MoonraftProgress", "MoonraftRaftCore",
-            "MoonraftSnapshots", "MoonraftStorage", "MoonraftTOML", "MoonraftText",
+            "MoonraftSnapshots", "MoonraftStorage", "MoonraftTOML", "MoonraftText", "MoonraftUpgrade",
         ], exclude: ["archive.proto"]),
     module(
         "Migration",
@@ -195,8 +195,14 @@ let package = Package(
                 "CMoonraftSupport", "MoonraftBase", "MoonraftBolt", "MoonraftCryptography", "MoonraftDisk",
                 "MoonraftFormats", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftNode", "MoonraftRaftCore",
                 "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", "MoonraftThreads",
-                "MoonraftWire",
+                "MoonraftUpgrade", "MoonraftWire",
             ], path: "Sources/Core/Snapshots"),
+        .target(
+            name: "MoonraftUpgrade",
+            dependencies: [
+                "CMoonraftZstd", "MoonraftDisk", "MoonraftFormats", "MoonraftKVCodec", "MoonraftStateMachine",
+                "MoonraftStorage", "MoonraftWire",
+            ], path: "Sources/Core/Upgrade"),
         .target(name: "MoonraftBolt", dependencies: ["MoonraftDisk"], path: "Sources/Core/Bolt"),
         .target(
             name: "MoonraftDisk", dependencies: ["CMoonraftSupport"], path: "Sources/Core/Disk"),
@@ -210,7 +216,7 @@ let package = Package(
             dependencies: [
                 "CMoonraftSupport", "MoonraftBase", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk",
                 "MoonraftKVCodec", "MoonraftMVCC", "MoonraftMetrics", "MoonraftRaftCore", "MoonraftReplica",
-                "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", "MoonraftThreads", deque,
+                "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", "MoonraftThreads", "MoonraftUpgrade", deque,
             ],
             path: "Sources/Core/Node"),
         .target(
@@ -319,8 +325,8 @@ let package = Package(
                 "MoonraftMetrics", "MoonraftModuleKit", "MoonraftNode", "MoonraftPeering", "MoonraftPluginHost",
                 "MoonraftPluginRuntime", "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftProgress",
                 "MoonraftRPC", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSettings", "MoonraftStateMachine",
-                "MoonraftStorage", "MoonraftTLS", "MoonraftTOML", "MoonraftText", "MoonraftThreads", "MoonraftWire",
-                argumentParser, logging, nio, nioPosix, protobuf,
+                "MoonraftStorage", "MoonraftTLS", "MoonraftTOML", "MoonraftText", "MoonraftThreads", "MoonraftUpgrade",
+                "MoonraftWire", argumentParser, logging, nio, nioPosix, protobuf,
             ], path: "Sources/Server/Member"),
         .target(name: "MoonraftModuleKit", dependencies: kitDependencies, path: "Sources/Server/ModuleKit"),
         .target(
@@ -524,7 +530,7 @@ let package = Package(
             name: "MoonraftStateMachineTests",
             dependencies: [
                 "MoonraftBase", "MoonraftFormats", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftStateMachine",
-                "MoonraftTestScale", "MoonraftWire",
+                "MoonraftTestScale", "MoonraftUpgrade", "MoonraftWire",
             ],
             path: "Tests/StateMachineTests"),
         .testTarget(

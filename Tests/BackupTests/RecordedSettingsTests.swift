@@ -86,16 +86,4 @@ struct RecordedSettingsTests {
         let name = SettingsName(cluster: 1, member: 2, number: 3, keep: keep, retentionSeconds: 0, keptSeconds: 0)
         #expect((SettingsName(name.text) == name) == isRead)
     }
-
-    @Test(arguments: ["-i7-t9.db", ".db", "-i7-kab.db.age"]) func anArchiveOfAnOlderReleaseIsLeftAlone(end: String)
-        throws
-    {
-        let member = try ArchivingMember()
-        let objects = try ["moonraft-\(member.node.clusterID.hexadecimal)-20260131T120000Z-r5-2-3\(end)": [UInt8]()]
-        member.store.objects = objects
-        try member.archive("key")
-        try member.backUp()
-        #expect(member.store.objects == objects && member.failures.last?.hasSuffix("see UPGRADING.md") == true)
-        #expect(member.store.failure().hasSuffix("see UPGRADING.md"))
-    }
 }

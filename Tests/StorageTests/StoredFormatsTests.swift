@@ -6,7 +6,7 @@ import Testing
 
 @testable import MoonraftStorage
 
-/// The files of other releases are recognized, and stay as they are.
+/// The files of later releases are recognized, and stay as they are.
 @Suite struct StoredFormatsTests {
     private let temporary = TemporaryDirectory()
     private var root: String { temporary.path }
@@ -52,16 +52,20 @@ import Testing
         #expect(try files() == before)
     }
 
-    @Test(arguments: [(1, "--format=etcd"), (3, "a later release")] as [(UInt8, String)])
-    func aLogOfAnotherReleaseIsRefusedBeforeTheLock(version: UInt8, text: String) throws {
-        try writeLog(version: version)
-        try expectRefusal(text)
+    @Test func aLogOfALaterReleaseIsRefusedBeforeTheLock() throws {
+        try writeLog(version: 3)
+        try expectRefusal("a later release")
     }
 
-    @Test(arguments: [(1, "--format=etcd"), (4, "--format=etcd"), (6, "a later release")] as [(UInt8, String)])
-    func soIsADatabaseWithoutItsLog(version: UInt8, text: String) throws {
+    @Test func soIsADatabaseWithoutItsLog() throws {
+        try writeDatabase(version: 6)
+        try expectRefusal("a later release")
+    }
+
+    @Test(arguments: [1, 4] as [UInt8]) func anEarlierFormatPassesButOpensOnlyAfterItsMigration(version: UInt8) throws {
+        try writeLog(version: 1)
         try writeDatabase(version: version)
-        try expectRefusal(text)
+        try DataDirectory(checking: root).close()
         #expect(throws: BackendError.unsupportedFormat(path: database, found: UInt32(version))) {
             try Backend(path: database)
         }
@@ -75,7 +79,7 @@ import Testing
     }
 
     @Test func aDamagedVersionIsDamageAndNotAnotherRelease() throws {
-        try writeLog(version: 1, keepsChecksum: true)
+        try writeLog(version: 3, keepsChecksum: true)
         try writeDatabase(version: 4, keepsSummary: true)
         try StoredFormats.check(dataDirectory: root)
         let error = #expect(throws: BackendError.self) { try Backend(path: database) }

@@ -45,7 +45,7 @@ func archiveHarnesses() throws -> [Harness] {
             let files = text.split(separator: " ").map(String.init)
             let timeline = Timeline(
                 id: 2, bases: files.compactMap(BackupName.init), changes: files.compactMap(ChangesName.init))
-            _ = (files.map { SettingsName($0) }, try? BackupName.rejectOlderRelease(files, in: ""))
+            _ = files.map { SettingsName($0) }
             _ = (timeline.newest, timeline.endsWithoutBase, timeline.obsoleteChanges)
             _ = timeline.next(after: timeline.restorableIndex)
             try check(!timeline.windows.map(\.start).isEmpty)

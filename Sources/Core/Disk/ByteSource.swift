@@ -7,3 +7,12 @@ package protocol ByteSource: AnyObject, Sendable {
         at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer
     ) throws(DiskError)
 }
+
+extension [UInt8] {
+    /// `withUnsafeBytes` for a body that throws one type of error.
+    package func withRawBytes<Result, Failure: Error>(
+        _ body: (UnsafeRawBufferPointer) throws(Failure) -> Result
+    ) throws(Failure) -> Result {
+        try withUnsafeBufferPointer { buffer throws(Failure) in try body(UnsafeRawBufferPointer(buffer)) }
+    }
+}

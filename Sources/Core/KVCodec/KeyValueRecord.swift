@@ -49,6 +49,12 @@
         writer.int64(6, lease)
     }
 
+    package var encoded: [UInt8] {
+        var writer = ByteWriter(capacity: encodedSize)
+        encode(into: &writer)
+        return writer.bytes
+    }
+
     /// Writes the record to `target`, which must have room for `encodedSize` bytes.
     @inlinable package func encode(to target: UnsafeMutableRawPointer) {
         var cursor = RawCursor(target)

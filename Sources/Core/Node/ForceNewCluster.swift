@@ -55,6 +55,7 @@ package enum ForceNewCluster {
             let directory = try DataDirectory(checking: options.dataDirectory)
             defer { try? directory.close() }
             guard try WAL.exists(disk: disk, directory: directory.wal) else { return nil }
+            try options.migrateDatabase(in: directory)
             let backend = try Backend(path: directory.database, configuration: options.backend)
             let outcome = try apply(to: backend, disk: disk, directory, options, isInspected: isInspected)
             try RemovedMember(in: directory).unmark()
@@ -72,6 +73,7 @@ package enum ForceNewCluster {
         let directory = try DataDirectory(checking: options.dataDirectory)
         defer { try? directory.close() }
         guard try WAL.exists(disk: PosixDisk(), directory: directory.wal) else { return false }
+        try options.migrateDatabase(in: directory)
         let (_, members) = try stored(in: Backend(path: directory.database, configuration: options.backend))
         return !members.isEmpty
             && !members.contains {
@@ -102,7 +104,7 @@ package enum ForceNewCluster {
                 throw NodeStartError(
                     description: "the log starts after a snapshot at entry \(index), whose file is missing")
             }
-            try backend.replace(withFile: files.path(index: index, term: term)).activate()
+            try files.install(index: index, term: term, in: backend)
             (meta, members) = try stored(in: backend)
         }
 

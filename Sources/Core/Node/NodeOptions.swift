@@ -4,6 +4,7 @@ import MoonraftMVCC
 import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftStorage
+import MoonraftUpgrade
 
 /// Everything that is needed to open a node.
 package struct NodeOptions: Sendable {
@@ -20,6 +21,8 @@ package struct NodeOptions: Sendable {
     package var formed: FormedPlace?
     /// Asks a running member about its cluster. A joining member uses this.
     package var lookup: (@Sendable () throws -> (clusterID: UInt64, members: [Member], incarnations: IncarnationTable))?
+    /// Hears how the migration of an earlier format goes.
+    package var onMigration: @Sendable (DatabaseMigration.Event) -> Void = { _ in }
     /// Tells a joining member that a host name and an address are the same place.
     package var names = NameService.system()
     package var clusterToken = "etcd-cluster"

@@ -10,6 +10,7 @@ import MoonraftStateMachine
 import MoonraftStorage
 import MoonraftText
 import MoonraftThreads
+import MoonraftUpgrade
 
 /// The opened and consistent contents of a data directory.
 struct OpenedData {
@@ -40,6 +41,7 @@ struct OpenedData {
         directory = try DataDirectory(checking: options.dataDirectory)
         var options = options
         let space = DiskSpace.usage(directory.member)
+        options.machine.translateEarlierEntry = EarlierEntries.translate
         options.wal = DiskBudget.fit(options.wal, freeBytes: space?.free ?? .max)
         volume = DataVolume(directory, budget: DiskBudget(options.wal, volumeBytes: space?.size))
         volume.turnSpareSegmentIntoBallast()
@@ -161,6 +163,7 @@ private struct OpenedDatabase {
     init(
         _ directory: DataDirectory, _ savedIndex: SavedIndex, _ options: NodeOptions, _ fatal: @escaping FatalHandler
     ) throws {
+        try options.migrateDatabase(in: directory)
         let (backend, saved) = try savedIndex.load(fatal: fatal) { checksRecords in
             try Backend(path: directory.database, configuration: options.backend, checksRecords: checksRecords)
         }
@@ -279,6 +282,11 @@ private struct Place {
 }
 
 extension NodeOptions {
+    /// Brings the database to the present format, if an earlier release has written it.
+    func migrateDatabase(in directory: DataDirectory) throws {
+        try DatabaseMigration(backend, report: onMigration).run(in: directory.database)
+    }
+
     /// The member with the peer URLs of this process.
     package func ownMember(among members: [Member]) -> Member? {
         let own = ownPeerURLs.sorted()

@@ -11,6 +11,7 @@ import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftStorage
+import MoonraftUpgrade
 
 /// The snapshot directory of one member. Stateless; any thread.
 struct ReceivedSnapshots: Sendable {
@@ -30,6 +31,13 @@ struct ReceivedSnapshots: Sendable {
     }
 
     func remove(index: UInt64, term: UInt64) { try? PosixDisk().remove(path(index: index, term: term)) }
+
+    /// Puts a file that the last run has left in the place of the backend's. That run may have been of an earlier release.
+    func install(index: UInt64, term: UInt64, in backend: Backend) throws {
+        let path = path(index: index, term: term)
+        try DatabaseMigration(backend.configuration).run(onSnapshot: path, of: backend)
+        try backend.replace(withFile: path).activate()
+    }
 
     /// Removes all files but partial ones, which the transport owns. Called at start, after recovery.
     func removeAll() {
@@ -114,7 +122,7 @@ struct NodeRecovery: RecoveryHost {
 
     func installSnapshot(index: UInt64, term: UInt64) throws -> Bool {
         guard files.exists(index: index, term: term) else { return false }
-        try backend.replace(withFile: files.path(index: index, term: term)).activate()
+        try files.install(index: index, term: term, in: backend)
         backend.releaseReplaced()
         return true
     }

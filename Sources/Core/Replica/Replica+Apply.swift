@@ -37,6 +37,8 @@ extension Replica {
         compactLog(through: last.index)
         if !hasAppliedInTerm, last.term == raft.term, raft.role == .leader {
             leaderState.firstEntryApplied(term: last.term)
+            // After a migration, this comes before any other entry of this release.
+            if machine.featureLevel < .oldest { raiseFeatureLevel(now) }
             takeOverLeases(now)
             membership.retryChanges()
             publish(now)

@@ -9,7 +9,7 @@ extension Replica {
     func mayUse(_ level: FeatureLevel) -> Bool { level <= max(machine.featureLevel, leaderState.proposedFeatureLevel) }
 
     /// The highest level that every member supports and permits. A member that is not connected permits none, because
-    /// somebody may be taking it back to an earlier release.
+    /// somebody may be taking it back to an earlier release. All permit the oldest one, because no release below it can take part.
     private var commonFeatureLevel: FeatureLevel {
         let levels = machine.members.map { member -> FeatureLevel in
             if member.id == raft.id { return peerInfo.permittedFeatureLevel }

@@ -187,7 +187,7 @@ extension Replica {
 
     /// Runs at each tick of a leader.
     func recordLineage(_ now: Instant) {
-        guard machine.isLineagePending || participation.hasDivergedPeers,
+        guard machine.isLineagePending || participation.hasDivergedPeers, mayUse(.oldest),
             let lineage = lineageSummary,
             let lastCheck = leaderState.beginLineageCheck(interval: configuration.electionTimeout, now: now)
         else { return }

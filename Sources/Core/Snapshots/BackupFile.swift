@@ -17,6 +17,7 @@ import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftStorage
 import MoonraftText
+import MoonraftUpgrade
 import Synchronization
 
 /// Why a backup cannot be used: one line that names the file, and the position where there is one.
@@ -44,8 +45,6 @@ package struct SnapshotReport: Equatable, Sendable {
     package var version = ""
     /// Whether etcd wrote the file, or ran on one of ours.
     package var isFromEtcd = false
-    /// Whether it is an export of a release before 0.8. It counts as a file of etcd.
-    package var isFromOlderRelease = false
     /// The alarms of the old cluster, if etcd wrote the file.
     package var alarms: [Alarm] = []
     /// The size of the contents in our database, if the file is one of bbolt.
@@ -151,9 +150,9 @@ package final class BackupFile {
                 return try inspection.finish(contents, dataBytes: dataBytes, hasDigest: hasDigest)
             }
             let data = try BackendFile(disk: disk, file: file, byteCount: dataBytes)
-            try data.walk { bucket, key, value throws(BackendFileError) in
-                try inspection.take(bucket, key, value)
-                advance(key.count + value.count)
+            let names = BackendBucket.allCases.map { Array($0.name.utf8) }
+            try StoredDatabase(data).walk(onRead: advance) { bucket, key, value throws(BackendFileError) in
+                try inspection.take(names[bucket.rawValue], key, value)
             }
             inspection.report.pages = data.lastPage + 1
             return try inspection.finish(dataBytes: dataBytes, hasDigest: hasDigest)
@@ -185,11 +184,22 @@ package final class BackupFile {
     package func install(in directory: String, _ configuration: BackendConfiguration) throws {
         begin("Writing the database")
         switch try form() {
-        case .lmdb: try copyData(to: BackendFiles.data(directory))
+        case .lmdb:
+            try copyData(to: BackendFiles.data(directory))
+            try migrate(in: directory, configuration)
         case .bolt:
-            try EtcdInstallation.fill(
-                Backend(path: directory, configuration: configuration), from: BoltFile(self))
+            try Backend(path: directory, configuration: configuration).fill { add throws(BackendFileError) in
+                _ = try EtcdImport.read(BoltFile(self), add)
+            }
         }
+    }
+
+    /// Brings the data of this backup, which is now in `directory`, to the present format.
+    package func migrate(in directory: String, _ configuration: BackendConfiguration) throws {
+        let migration = DatabaseMigration(configuration) { [progress] event in
+            if case .progress(_, let done, let total) = event { progress?("Migrating the database", done, total) }
+        }
+        try migration.run(in: directory)
     }
 
     /// Installs the contents in an empty directory, and opens them there.

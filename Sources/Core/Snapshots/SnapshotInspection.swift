@@ -105,7 +105,6 @@ struct SnapshotInspection {
         report.hash = contents.hash
         report.version = contents.isOwn ? ProductVersion.storage : contents.storageVersion
         report.isFromEtcd = !contents.isOwn
-        report.isFromOlderRelease = contents.isFromOlderRelease
         report.alarms = contents.alarms
         return finished(dataBytes, hasDigest)
     }

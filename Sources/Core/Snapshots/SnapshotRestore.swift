@@ -85,7 +85,6 @@ package struct SnapshotRestore {
         /// Whether the first leader raises the revision further.
         package let isRaisedLater: Bool
         package let isFromEtcd: Bool
-        package let isFromOlderRelease: Bool
         /// Entries of etcd's log that are not in its database. The first start applies them.
         package let laterEntries: Int
     }
@@ -152,8 +151,7 @@ package struct SnapshotRestore {
         return Outcome(
             clusterID: clusterID, memberID: own.id, revision: meta.currentRevision,
             totalKeys: report.totalKeys, isCompacted: bump != .amount(0), isRaisedLater: meta.lineage.needsRevisionBump,
-            isFromEtcd: report.isFromEtcd, isFromOlderRelease: report.isFromOlderRelease, laterEntries: commands.count
-        )
+            isFromEtcd: report.isFromEtcd, laterEntries: commands.count)
     }
 
     private static func laterCommands(

@@ -30,7 +30,7 @@ package enum SnapshotSave {
             guard try WAL.exists(disk: disk, directory: directory.wal) else {
                 throw SnapshotError("\"\(options.dataDirectory)\" contains no member")
             }
-            let backend = try Backend(path: directory.database, configuration: options.backend)
+            let backend = try Backend.forReading(directory, options.backend)
             let missing = try missingEntries(backend, directory, options.wal)
             let bytes = try write(backend, to: path, format, for: recipients)
             return Outcome(missingEntries: missing, byteCount: bytes)

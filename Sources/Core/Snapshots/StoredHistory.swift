@@ -57,7 +57,7 @@ package final class StoredHistory {
                     throw SnapshotError("\"\(path)\" contains no member")
                 }
                 let directory = try DataDirectory(checking: path)
-                backend = try Backend(path: directory.database, configuration: options.backend)
+                backend = try Backend.forReading(directory, options.backend)
                 missingEntries = try SnapshotSave.missingEntries(backend, directory, options.wal)
                 self.directory = directory
             } else {

@@ -22,6 +22,12 @@ package struct FeatureLevel: Hashable, Comparable, Sendable, CustomStringConvert
     /// The highest level that this release supports.
     package static let newest = all[all.count - 1].level
 
+    // Data of releases before 0.8 keeps its level until a leader of this release raises it, and their entries must have the
+    // effect that they had then. Core/Upgrade translates them. Where that cannot be done, apply compares the level.
+    package static let release05 = FeatureLevel(number: 32)
+    /// Scripts see the end of a lease, a lease knows the keys that they have attached, and its owner can lose it.
+    package static let release06 = FeatureLevel(number: 33)
+
     /// It is stored and sent.
     package let number: UInt32
 

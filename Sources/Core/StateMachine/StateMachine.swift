@@ -112,6 +112,7 @@ package final class StateMachine {
         if term != appliedTerm { noteTermStart(index: index, term: term, data: data) }
         noteApplied(index: index, term: term)
         if data.isEmpty { return ApplyResult(revision: store.currentRevision) }
+        let data = featureLevel < .oldest ? configuration.translateEarlierEntry(data, self) : data
         if let time = Command.time(of: data) { times.note(time, revision: store.currentRevision) }
         let operationsBefore = operations.total
         defer { if operations.total &- operationsBefore > 1 { operations.transactions &+= 1 } }

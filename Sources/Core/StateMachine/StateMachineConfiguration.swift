@@ -43,6 +43,11 @@ package struct StateMachineConfiguration: Sendable {
     /// The level that the cluster must have before a command enters its log, if that is not the oldest one.
     package var commandLevels: [Command.Kind: FeatureLevel] = [:]
 
+    /// Gives an entry its present form while the feature level is below the oldest one (Core/Upgrade/EarlierEntries.swift).
+    package var translateEarlierEntry: @Sendable ([UInt8], StateMachine) -> [UInt8] = { _, _ in
+        preconditionFailure("the entries of an earlier release have no translation")
+    }
+
     package init() {}
 
     /// The effective quota; nil when there is none.

@@ -1,11 +1,11 @@
-// Recognizes the files of other releases before anything is written to them. A start would otherwise take the lock, make a
+// Recognizes the files of later releases before anything is written to them. A start would otherwise take the lock, make a
 // ballast, and might even set the directory aside.
 
 import MoonraftDisk
 
 /// The format versions of the log and of the database.
 package enum StoredFormats {
-    /// A data directory that another release has written.
+    /// A data directory that a later release has written.
     package struct Unsupported: Error, Equatable, CustomStringConvertible {
         package let description: String
     }
@@ -30,13 +30,10 @@ package enum StoredFormats {
     static func problem(ofLog found: UInt32) -> String { problem("log", found, supported: WALFormat.version) }
 
     private static func problem(_ part: String, _ found: UInt32, supported: UInt32) -> String {
-        let versions = "(\(part) format version \(found); this release reads \(supported))"
-        guard found < supported else { return "was written by a later release \(versions); run that release" }
-        return """
-            was written by a release before 0.8 \(versions), and is unchanged. To move the data, start the old release with \
-            it, save a snapshot in etcd's format (`moonctl snapshot save --format=etcd FILE`), and restore that with this \
-            release (`moonraft snapshot restore FILE`) into a new directory; see UPGRADING.md
-            """
+        let versions = "(\(part) format version \(found); this release reads 1 to \(supported))"
+        return (1..<supported).contains(found)
+            ? "was written by an earlier release (\(part) format version \(found)); start its member once to migrate it"
+            : "was written by a later release \(versions); run that release"
     }
 
     private static func logProblem(in directory: String) -> String? {
@@ -59,13 +56,13 @@ package enum StoredFormats {
         guard let file = try? disk.open(BackendFiles.data(directory), .read) else { return nil }
         defer { try? disk.close(file) }
         let format = try? BackendFile(disk: disk, file: file, byteCount: disk.size(file), isLive: true).format()
-        guard case .unsupported(let found?) = format else { return nil }
+        guard case .unsupported(let found?) = format, found > BackendFormat.version else { return nil }
         return problem(ofDatabase: found)
     }
 }
 
 extension DataDirectory {
-    /// Opens a data directory that may hold a member, unless another release has written it.
+    /// Opens a data directory that may hold a member, unless a later release has written it.
     package init(checking root: String) throws {
         try StoredFormats.check(dataDirectory: root)
         try self.init(root: root, disk: PosixDisk())

@@ -143,11 +143,6 @@ extension BackupSection: DurabilitySection {
         if let error = malformedBucket(loaded) { throw error }
         let folder = loaded.configuration.backup.directory
         try loaded.checkDirectory(directory.key, folder)
-        do {
-            try BackupName.rejectOlderRelease((try? PosixDisk().list(folder)) ?? [], in: folder)
-        } catch {
-            throw loaded.failure(directory.key, "\(error)")
-        }
         return warnings(loaded)
     }
 
@@ -215,11 +210,7 @@ extension BackupSection: DurabilitySection {
         }
     }
 
-    func adviceAfterRestore(_ configuration: NodeConfiguration, clusterID: UInt64, isFromOlderRelease: Bool) -> String?
-    {
-        if isFromOlderRelease {
-            return "Give the cluster a new backup.folder. It makes no backups in the archive of an older release"
-        }
+    func adviceAfterRestore(_ configuration: NodeConfiguration, clusterID: UInt64) -> String? {
         guard configuration.backup.isEnabled else { return nil }
         return "If the cluster's id has changed, it makes no backups in the old archive. Give it a new backup.folder, "
             + "or set backup.allow-cluster to \(clusterID.hexadecimal)"

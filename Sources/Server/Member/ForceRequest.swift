@@ -29,7 +29,7 @@ package struct ForceRequest {
     /// Whether this is a copy that an operator only looks into: it ignores the settings of its cluster, and serves only this
     /// machine, at an address that the cluster's clients do not know.
     private func isInspected() throws -> Bool {
-        try isSecluded && ForceNewCluster.servesElsewhere(NodeOptions(settings))
+        try isSecluded && ForceNewCluster.servesElsewhere(NodeOptions(settings, logger: logger))
     }
 
     private var isSecluded: Bool {
@@ -96,7 +96,7 @@ package struct ForceRequest {
             return warnOfQuorum()
         }
         if isInspected { try PosixDisk().replaceFile(inspectedMarker, with: [], syncing: .fileAndDirectory) }
-        let outcome = try ForceNewCluster.run(NodeOptions(settings), isInspected: isInspected)
+        let outcome = try ForceNewCluster.run(NodeOptions(settings, logger: logger), isInspected: isInspected)
         try useUp()
         guard let done = outcome else {
             return logger.warning("--force-new-cluster has no effect: the data directory contains no member yet")

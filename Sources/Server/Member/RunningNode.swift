@@ -22,6 +22,7 @@ import MoonraftTLS
 import MoonraftTOML
 import MoonraftText
 import MoonraftThreads
+import MoonraftUpgrade
 import Synchronization
 
 /// A node and its API server.
@@ -81,7 +82,7 @@ package final class RunningNode {
         peerTLS = try PeerTLS(loaded, logger: logger)
         // A new data directory fixes the member's identity, so a wrong setting must fail before there is one.
         for module in Program.modules { try module.check(loaded) { _ in } }
-        var options = NodeOptions(settings)
+        var options = NodeOptions(settings, logger: logger)
         options.formed = formed
         options.askOthers(settings, tls: peerTLS)
         node = try Node(options: options, report: eventLogger.report, fatal: fatal)
@@ -98,6 +99,7 @@ package final class RunningNode {
         policy = PolicyEngine(
             set: plugins.set, directory: plugins.directory, environment: plugins.environment,
             node: node, sharedFeeds: feeds, logger: logger, fatal: fatal)
+        try SinkNumbers.convert(in: policy.sinkDirectory)
         try policy.start()
         reloader = Reloader(policy, loaded, logger: logger, bus: node.bus) { agreement.changed($0) }
         sharedPlugins = SharedPlugins(policy, node, logger: logger, runTests: Self.runTests) {
@@ -129,7 +131,7 @@ package final class RunningNode {
                 checks: Program.modules.flatMap { $0.checks }))
         server = try APIServer(
             api, extensions: modules.modules, configuration: RPCServerConfiguration(settings, pool), loopCount: loops,
-            admin: reloader.administration, logger: logger)
+            admin: reloader.administration(beside: sharedPlugins), logger: logger)
         followSettings(serving)
         peers.serveQueries(modules.queryHandler)
         survey = PeerSurvey(node, settings, tls: peerTLS, peers: peers)

@@ -138,18 +138,11 @@ package struct RevisionOptions: ParsableArguments {
         if outcome.isRaisedLater {
             print("The first leader raises the revision above all that earlier restores have used")
         }
-        if outcome.isFromOlderRelease {
-            print(
-                "Warning: a release before 0.8 saved this file. Its shared plugins, the state of their jobs, and its "
-                    + "replicated settings were not restored; see UPGRADING.md")
-        }
         if let bump, bump > 0 {
             print("An earlier restore may have used these revisions. Without --bump-revision, they are always new")
         }
         for section in settings.table.durabilitySections {
-            let advice = section.adviceAfterRestore(
-                settings, clusterID: outcome.clusterID, isFromOlderRelease: outcome.isFromOlderRelease)
-            if let advice { print(advice) }
+            if let advice = section.adviceAfterRestore(settings, clusterID: outcome.clusterID) { print(advice) }
         }
         if settings.wantedMembers?.size ?? 0 > 1 {
             print("Empty the data directories of the other members before you start them")

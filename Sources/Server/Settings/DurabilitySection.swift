@@ -32,7 +32,7 @@ package protocol DurabilitySection: SettingsSection {
     func objectionToFounding(_ configuration: NodeConfiguration) -> String?
 
     /// What to tell the operator who has restored a data directory.
-    func adviceAfterRestore(_ configuration: NodeConfiguration, clusterID: UInt64, isFromOlderRelease: Bool) -> String?
+    func adviceAfterRestore(_ configuration: NodeConfiguration, clusterID: UInt64) -> String?
 }
 
 extension SettingTable {

@@ -82,6 +82,9 @@ package nonisolated struct Format_BeginLineage: Sendable {
   /// Microseconds since 1970.
   package var time: UInt64 = 0
 
+  /// Only below feature level 0.8: the revision at which a restored lineage continues.
+  package var revision: Int64 = 0
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -1374,7 +1377,7 @@ nonisolated extension Format_Concede: SwiftProtobuf.Message, SwiftProtobuf._Mess
 
 nonisolated extension Format_BeginLineage: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".BeginLineage"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}time\0\u{c}\u{3}\u{1}")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}time\0\u{1}revision\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1384,6 +1387,7 @@ nonisolated extension Format_BeginLineage: SwiftProtobuf.Message, SwiftProtobuf.
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularUInt64Field(value: &self.id) }()
       case 2: try { try decoder.decodeSingularUInt64Field(value: &self.time) }()
+      case 3: try { try decoder.decodeSingularInt64Field(value: &self.revision) }()
       default: break
       }
     }
@@ -1396,12 +1400,16 @@ nonisolated extension Format_BeginLineage: SwiftProtobuf.Message, SwiftProtobuf.
     if self.time != 0 {
       try visitor.visitSingularUInt64Field(value: self.time, fieldNumber: 2)
     }
+    if self.revision != 0 {
+      try visitor.visitSingularInt64Field(value: self.revision, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Format_BeginLineage, rhs: Format_BeginLineage) -> Bool {
     if lhs.id != rhs.id {return false}
     if lhs.time != rhs.time {return false}
+    if lhs.revision != rhs.revision {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -18,6 +18,8 @@ extension StoredMeta {
     /// Forgets what belongs to the old cluster.
     package mutating func begin(_ lineage: Lineage, members: [Member]) {
         self.lineage = lineage
+        // No entry of an earlier release follows.
+        featureLevel = max(featureLevel, .oldest)
         forcedMembershipIndex = 0
         termStarts = TermStarts()
         lastWrite = nil

@@ -30,7 +30,7 @@ struct LeaderState {
     /// Whether this leader has applied an entry of its term, and therefore all that earlier leaders have committed.
     private(set) var hasAppliedInTerm = false
     /// The level that this leader has put into its log in this term.
-    private(set) var proposedFeatureLevel = FeatureLevel.oldest
+    private(set) var proposedFeatureLevel = FeatureLevel(number: 0)
     /// The last reported lag of the followers.
     private(set) var reportedLag: [FollowerLag] = []
     private var logAges = LogAges()

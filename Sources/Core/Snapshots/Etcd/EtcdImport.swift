@@ -8,6 +8,7 @@ import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftStorage
+import MoonraftUpgrade
 
 /// What an import finds apart from the pairs.
 struct EtcdContents {
@@ -19,8 +20,6 @@ struct EtcdContents {
     var storageVersion = ""
     /// Whether we wrote the file, and etcd has not run on it since.
     var isOwn = false
-    /// Whether a release before 0.8 wrote the file. Only the buckets of etcd are read then.
-    var isFromOlderRelease = false
     /// Active in the old cluster. A new one has none.
     var alarms: [Alarm] = []
 }
@@ -29,8 +28,8 @@ struct EtcdContents {
 final class EtcdImport {
     typealias Pair = (BackendBucket, UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws(BackendFileError) -> Void
 
-    /// Our own `meta` has some ten short pairs.
-    private static let maxOwnMetaBytes = 64 << 10
+    /// Our own `meta` has some ten short pairs, the named records, and the states of timers.
+    private static let maxOwnMetaBytes = 64 << 20
 
     private static let maxAlarms = 1024
 
@@ -145,12 +144,9 @@ final class EtcdImport {
     private func finishOwnMeta() throws(BackendFileError) {
         if ownMeta.isEmpty { return }
         defer { ownMeta = [] }
-        if let version = ownMeta.first(where: { $0.key.elementsEqual(Backend.formatKey.utf8) })?.value,
-            version.reduce(0, { $0 &<< 8 | UInt32($1) }) < Backend.formatVersion
-        {
-            contents.isFromOlderRelease = !hasClusterVersion
-            return
-        }
+        let version = ownMeta.first { $0.key.elementsEqual(Backend.formatKey.utf8) }?.value ?? []
+        let format = version.reduce(0) { $0 &<< 8 | UInt32($1) }
+        if (1..<Backend.formatVersion).contains(format) { ownMeta = try MigratedMeta(ownMeta, format: format).pairs }
         var meta = StoredMeta()
         for (key, value) in ownMeta {
             let isSound = key.withUnsafeBytes { key in value.withUnsafeBytes { meta.read(key, $0) } }

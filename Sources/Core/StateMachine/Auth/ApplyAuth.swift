@@ -33,7 +33,7 @@ extension StateMachine {
         let mayTakePermissions = [.userRevokeRole, .roleDelete, .roleGrantPermission, .roleRevokePermission].contains(
             kind)
         let before = mayTakePermissions ? auth : nil
-        let change = try auth.apply(kind, body)
+        let change = try auth.apply(kind, body, at: featureLevel)
         if let before { disownLeases(lostSince: before) }
         // A new user of the same name is a different user.
         if let change, kind == .userDelete { lessor.disown { $0.owner == change.name } }

@@ -10,15 +10,19 @@ extension AuthState {
     /// Carries out a command that changes users and roles. An error changes nothing.
     ///
     /// - Returns: nil when the command changes nothing.
-    mutating func apply(_ kind: Command.Kind, _ body: UnsafeRawBufferPointer) throws(ApplyError) -> AuthChange? {
+    mutating func apply(
+        _ kind: Command.Kind, _ body: UnsafeRawBufferPointer, at level: FeatureLevel = .oldest
+    ) throws(ApplyError) -> AuthChange? {
         let request = try AuthRequest(kind, body)
-        if try !change(kind, request) { return nil }
+        if try !change(kind, request, at: level) { return nil }
         if kind != .authEnable { revision += 1 }
         return AuthChange(kind: kind, name: request.name, role: request.role)
     }
 
     /// - Returns: whether anything has changed.
-    private mutating func change(_ kind: Command.Kind, _ request: AuthRequest) throws(ApplyError) -> Bool {
+    private mutating func change(
+        _ kind: Command.Kind, _ request: AuthRequest, at level: FeatureLevel
+    ) throws(ApplyError) -> Bool {
         switch kind {
         case .authEnable: return try enable()
         case .authDisable:
@@ -34,7 +38,7 @@ extension AuthState {
             if user.hasPassword {
                 if request.passwordHash.isEmpty { throw .malformed }
                 // Each new hash has a new salt, so only a repeated `moonctl auth apply` sends the same one.
-                if request.passwordHash == user.passwordHash { return false }
+                if request.passwordHash == user.passwordHash, level >= .oldest { return false }
                 user.passwordHash = request.passwordHash
             }
             user.sessionsSince = revision + 1

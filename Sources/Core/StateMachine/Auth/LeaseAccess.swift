@@ -24,7 +24,7 @@ extension StateMachine {
         if let writer = lease.writer, writer.authRevision == auth.revision, writer.user == requester { return true }
         guard let permissions = auth.permissions(for: requester) else { return false }
         if permissions.isRoot { return true }
-        if lease.owner == requester.leaseOwner, !permissions.mayWriteNothing {
+        if lease.owner == requester.leaseOwner, featureLevel < .release06 || !permissions.mayWriteNothing {
             return true
         }
         let mayWriteAll = lease.guardedKeys(for: requester.name).allSatisfy { permissions.allows(.write, $0) }
@@ -69,7 +69,7 @@ extension StateMachine {
     ///
     /// - Throws: `permissionDenied`.
     func checkLeases(of writes: [AddedWrite], _ requester: Principal?) throws(ApplyError) {
-        guard requester != nil else { return }
+        guard requester != nil, featureLevel >= .release06 else { return }
         for write in writes where write.lease != 0 && !isShared(write.lease) {
             // If the key or its cause is on the lease already, the write changes nobody's access.
             let isThere = [write.key, write.cause?.key ?? []].contains {
@@ -81,6 +81,7 @@ extension StateMachine {
 
     /// Takes their leases from the owners who could write one of the keys before a change of permissions, and no longer can.
     func disownLeases(lostSince before: AuthState) {
+        guard featureLevel >= .release06 else { return }
         lessor.disown { lease in
             guard let old = before.permissions(of: lease.owner), let new = auth.permissions(of: lease.owner), old != new
             else { return false }

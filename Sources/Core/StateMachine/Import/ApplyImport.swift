@@ -263,7 +263,7 @@ extension StateMachine {
         lessor.detachAll()
         store.forEachLiveKey { key, metadata in
             guard metadata.lease != 0 else { return }
-            if !lessor.contains(metadata.lease) {
+            if !lessor.contains(metadata.lease), featureLevel >= .oldest {
                 _ = try? lessor.grant(id: metadata.lease, ttlSeconds: Self.missingLeaseSeconds, now: now)
             }
             lessor.attach(key, to: metadata.lease)

@@ -45,7 +45,8 @@ extension StateMachine {
         if lineage.cause == .restore, importing?.isOpen == true { finishImport(now: now) }
         guard lineage.needsRevisionBump else { return ApplyResult(revision: store.currentRevision) }
         lineage.needsRevisionBump = false
-        let revision = RestoredRevision.after(store.currentRevision, at: request.time)
+        let named = request.revision > store.currentRevision ? request.revision : nil
+        let revision = named ?? RestoredRevision.after(store.currentRevision, at: request.time)
         store.adoptRevision(revision)
         do throws(MVCCError) {
             try store.compact(to: revision)

@@ -63,7 +63,7 @@ extension PluginState {
     /// Takes one pair of bucket `plugins`. Ignores unknown keys.
     ///
     /// - Returns: false when the pair is malformed.
-    mutating func read(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool {
+    package mutating func read(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool {
         let name = String(decoding: key, as: UTF8.self)
         if name == Self.numbersKey {
             guard let numbers = try? Format_PluginNumbers(decoding: value) else { return false }

@@ -14,7 +14,7 @@ extension StateMachine {
             return derivation.isBroken(by: batch, isSeen: seenBy.contains(derivation.fingerprint))
         }
         for derivation in broken { timers.markOutdated(derivation.job) }
-        let lost = timers.claims.filter { result.events.map($0.hasForeignPut) ?? false }
+        let lost = timers.claims.filter { featureLevel >= .oldest && result.events.map($0.hasForeignPut) == true }
         for derivation in lost { timers.endClaim(of: derivation.job) }
         if !broken.isEmpty || !lost.isEmpty { result.scriptEffects.append(.timerAdvanced) }
     }

@@ -9,7 +9,7 @@ extension StateMachine {
         throws(ApplyError) -> ApplyResult
     {
         let writeSet = try PluginWriteSet(
-            command.writeSet, endsLease: command.kind == .leaseRevoke)
+            command.writeSet, endsLease: command.kind == .leaseRevoke && featureLevel >= .release06)
         guard command.kind.writesKeys else { throw .malformed }
         if let step = writeSet.timer, !timers.admits(step) { throw .timerStepTaken }
         let stale = firstStale(writeSet.reads)
@@ -158,7 +158,7 @@ extension StateMachine {
                 }
                 // The client that last used the lease may have no permission for this key.
                 lessor.lease(write.lease)?.writer = nil
-                if write.lease != 0 { lessor.noteCause(of: write) }
+                if write.lease != 0, featureLevel >= .release06 { lessor.noteCause(of: write) }
                 value.withUnsafeBytes { put(key, $0, lease: write.lease) }
             }
         }

@@ -94,6 +94,20 @@ package final class Backend: Sendable {
         try BackendTransaction.run(on: environment, body)
     }
 
+    /// Gives a file of an earlier format the present one, in the same transaction as the changes that this takes.
+    ///
+    /// - Parameter summary: describes the file before `body`. The caller must have checked its structure.
+    package static func adopt(
+        _ path: String, as summary: BackendSummary, _ configuration: BackendConfiguration,
+        _ body: (BackendTransaction) throws(BackendError) -> Void
+    ) throws(BackendError) {
+        let environment = try BackendEnvironment(path: path, configuration: configuration, adopted: summary)
+        try BackendTransaction.run(on: environment) { transaction throws(BackendError) in
+            try body(transaction)
+            try transaction.writeFormat()
+        }
+    }
+
     // MARK: - Reading
 
     /// Makes a reader for one thread. It occupies one of `maxReaders` slots until it is released.

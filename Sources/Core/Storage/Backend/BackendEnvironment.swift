@@ -37,7 +37,8 @@ final class BackendEnvironment: @unchecked Sendable {
     /// The size of a page if pages are aligned to it in memory, otherwise 0.
     private(set) var alignedPageBytes = 0
 
-    init(path: String, configuration: BackendConfiguration) throws(BackendError) {
+    /// - Parameter adopted: the summary of a file whose first transaction will give it the present format.
+    init(path: String, configuration: BackendConfiguration, adopted: BackendSummary? = nil) throws(BackendError) {
         try checkLibraryVersion(toOpen: path)
         try onBackendDisk { () throws(DiskError) in
             try BackendFiles.allocateLock(path, readers: configuration.maxReaders)
@@ -67,7 +68,7 @@ final class BackendEnvironment: @unchecked Sendable {
         var statistics = MDB_stat()
         try check(mdb_env_stat(pointer, &statistics), "inspect")
         if statistics.ms_psize <= getpagesize() { alignedPageBytes = Int(statistics.ms_psize) }
-        try openBuckets()
+        try openBuckets(adopted: adopted)
         cache.opened(fileBytes: try usedBytes())
     }
 
@@ -109,7 +110,7 @@ final class BackendEnvironment: @unchecked Sendable {
     }
 
     /// Opens or creates all buckets, and reads the format.
-    private func openBuckets() throws(BackendError) {
+    private func openBuckets(adopted: BackendSummary?) throws(BackendError) {
         let transaction = try begin(writing: true)
         do throws(BackendError) {
             for bucket in BackendBucket.allCases {
@@ -119,8 +120,9 @@ final class BackendEnvironment: @unchecked Sendable {
                     "open bucket \(bucket.name) of")
                 handles.append(handle)
             }
-            if try isEmpty(transaction) { try writeFormat(transaction) }
-            switch try format(transaction) {
+            if try isEmpty(transaction) { try writeFormat(BackendSummary(), transaction) }
+            let stored: BackendFormat = if let adopted { .current(adopted) } else { try format(transaction) }
+            switch stored {
             case .current(let found):
                 hasCompressedRecords.store(found.hasCompressedRecords, ordering: .releasing)
                 summary.withLock { $0 = found }
@@ -150,8 +152,8 @@ final class BackendEnvironment: @unchecked Sendable {
             summary: try storedMeta(transaction, BackendSummary.key))
     }
 
-    private func writeFormat(_ transaction: OpaquePointer) throws(BackendError) {
-        try write(BackendSummary(), transaction)
+    func writeFormat(_ summary: BackendSummary, _ transaction: OpaquePointer) throws(BackendError) {
+        try write(summary, transaction)
         try Array(BackendFormat.key.utf8).withUnsafeBufferPointer { key throws(BackendError) in
             try reserve(transaction, .meta, UnsafeRawBufferPointer(key), byteCount: 4)
                 .storeBytes(of: BackendFormat.version.bigEndian, as: UInt32.self)

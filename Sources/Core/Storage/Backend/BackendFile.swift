@@ -58,6 +58,8 @@ package struct BackendFile {
     let free: Database
     let main: Database
 
+    package var byteCount: UInt64 { filePages * UInt64(pageBytes) }
+
     /// Whether the bytes of a meta page begin like those of an LMDB file.
     package static func isBackend(_ firstBytes: [UInt8]) -> Bool { PageBytes(bytes: firstBytes).u32(16) == magic }
 
@@ -127,10 +129,7 @@ package struct BackendFile {
         let names = BackendBucket.allCases.map { Array($0.name.utf8) }
         var found = BackendSummary()
         let codec = summary.hasCompressedRecords ? RecordCodec() : nil
-        let walker = BackendFileWalker(self)
-        try walker.walkFree()
-        try walker.checkEnd()
-        try walker.walkMain { bucket, key, stored throws(BackendFileError) in
+        try walkStored(BackendBucket.allCases) { bucket, key, stored throws(BackendFileError) in
             if bucket == .meta, key.elementsEqual(BackendSummary.key) { return }
             var value = found.count(bucket, key, stored)
             if bucket == .key, let codec { value = value.flatMap(codec.plain) }
@@ -140,22 +139,42 @@ package struct BackendFile {
         try summary.check(BackendBucket.allCases, against: found)
     }
 
+    /// Yields the pairs of some buckets as they are stored, whatever their format. For all buckets, it checks every page.
+    package func walkStored(
+        _ buckets: [BackendBucket],
+        _ body: (BackendBucket, _ key: UnsafeRawBufferPointer, _ stored: UnsafeRawBufferPointer)
+            throws(BackendFileError) -> Void
+    ) throws(BackendFileError) {
+        // The walk keeps one bit per page in memory, so limit the claimed number of pages first.
+        try checkLength()
+        let walker = BackendFileWalker(self)
+        walker.buckets = buckets
+        if buckets == BackendBucket.allCases {
+            try walker.walkFree()
+            try walker.checkEnd()
+        }
+        try walker.walkMain(body)
+    }
+
+    /// - Throws: if the file has none, or if it contradicts a summary of the present format.
+    package func formatVersion() throws(BackendFileError) -> UInt32 {
+        if case .unsupported(let found?) = try format() { return found }
+        _ = try summary()
+        return BackendFormat.version
+    }
+
     /// - Throws: also for the format of another release.
     func summary() throws(BackendFileError) -> BackendSummary {
         switch try format() {
         case .current(let summary): return summary
-        case .damaged: throw BackendFileError("bucket meta", BackendFormat.damage)
+        case .damaged: throw .wrongSummary
         case .unsupported(let found): throw BackendFileError("file", StoredFormats.problem(ofDatabase: found))
         }
     }
 
     func format() throws(BackendFileError) -> BackendFormat {
-        // The walk keeps one bit per page in memory, so limit the claimed number of pages first.
-        try checkLength()
         var (version, summary): ([UInt8]?, [UInt8]?)
-        let walker = BackendFileWalker(self)
-        walker.buckets = [.meta]
-        try walker.walkMain { _, key, stored in
+        try walkStored([.meta]) { _, key, stored in
             if key.elementsEqual(BackendFormat.key.utf8) { version = [UInt8](stored) }
             if key.elementsEqual(BackendSummary.key) { summary = [UInt8](stored) }
         }

@@ -29,10 +29,10 @@ package enum BackendFiles {
 
     /// The directory of a rebuild. The new file needs a directory of its own: LMDB records in a file whether it was
     /// opened without one, and the check at start does not know such files.
-    static func rebuild(_ directory: String) -> String { directory + "/rebuild" }
+    package static func rebuild(_ directory: String) -> String { directory + "/rebuild" }
 
     /// Removes a rebuild, for example one that a crash left behind. Usually there is none.
-    static func removeRebuild(_ directory: String) {
+    package static func removeRebuild(_ directory: String) {
         let disk = PosixDisk()
         try? disk.remove(data(rebuild(directory)))
         try? disk.remove(lock(rebuild(directory)))

@@ -40,9 +40,9 @@ struct BucketTally: Equatable, Sendable {
 }
 
 /// The summary of one commit.
-struct BackendSummary: Equatable, Sendable {
+package struct BackendSummary: Equatable, Sendable {
     /// Its key in bucket `meta`. Readers of that bucket do not see it.
-    static let key = Array("moonraftSummary".utf8)
+    package static let key = Array("moonraftSummary".utf8)
     private static let formatKey = Array(BackendFormat.key.utf8)
     private static let headWords = 6
 
@@ -56,7 +56,7 @@ struct BackendSummary: Equatable, Sendable {
     private(set) var newest = RevisionKey(main: 0, sub: 0)
     private var tallies = [BucketTally](repeating: BucketTally(), count: BackendBucket.allCases.count)
 
-    init() {}
+    package init() {}
 
     subscript(bucket: BackendBucket) -> BucketTally {
         get { tallies[bucket.rawValue] }
@@ -81,7 +81,7 @@ struct BackendSummary: Equatable, Sendable {
     // MARK: Checking a file
 
     /// Counts a record that was found in a file. Returns its value; nil when it fails its checksum.
-    mutating func count(
+    package mutating func count(
         _ bucket: BackendBucket, _ key: UnsafeRawBufferPointer, _ stored: UnsafeRawBufferPointer
     ) -> UnsafeRawBufferPointer? {
         if Self.describesFile(bucket, key) { return stored }
@@ -91,7 +91,7 @@ struct BackendSummary: Equatable, Sendable {
     }
 
     /// Compares some buckets with the records that `found` has counted.
-    func check(_ buckets: [BackendBucket], against found: BackendSummary) throws(BackendFileError) {
+    package func check(_ buckets: [BackendBucket], against found: BackendSummary) throws(BackendFileError) {
         for bucket in buckets {
             guard let difference = self[bucket].difference(from: found[bucket]) else { continue }
             throw BackendFileError("bucket \(bucket.name)", difference)
@@ -107,12 +107,19 @@ struct BackendSummary: Equatable, Sendable {
         return words.map(\.littleEndian).withUnsafeBytes { [UInt8]($0) }
     }
 
+    /// The stored record without its trailer; nil when it is damaged.
+    package static func verified(_ stored: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
+        RecordChecksum.verified(stored, .meta, seed: key.withUnsafeBytes { RecordChecksum.seed(.meta, $0) })
+    }
+
     /// Decodes the stored record; nil when it is damaged or belongs to another format.
     init?(stored: UnsafeRawBufferPointer) {
-        let seed = Self.key.withUnsafeBytes { RecordChecksum.seed(.meta, $0) }
-        guard let value = RecordChecksum.verified(stored, .meta, seed: seed),
-            value.count == 8 * (Self.headWords + 2 * tallies.count)
-        else { return nil }
+        guard let value = Self.verified(stored) else { return nil }
+        self.init(encoded: value)
+    }
+
+    package init?(encoded value: UnsafeRawBufferPointer) {
+        guard value.count == 8 * (Self.headWords + 2 * tallies.count) else { return nil }
         func word(_ position: Int) -> UInt64 {
             value.loadUnaligned(fromByteOffset: 8 * position, as: UInt64.self).littleEndian
         }
@@ -141,7 +148,7 @@ enum BackendFormat {
 
     init(version: UnsafeRawBufferPointer?, summary stored: UnsafeRawBufferPointer?) {
         let version = version.flatMap { $0.count == 4 ? $0.loadUnaligned(as: UInt32.self).bigEndian : nil }
-        switch (version, stored.flatMap(BackendSummary.init)) {
+        switch (version, stored.flatMap(BackendSummary.init(stored:))) {
         case (Self.version, let summary?): self = .current(summary)
         case (Self.version, nil), (_, .some): self = .damaged
         default: self = .unsupported(version)

@@ -135,6 +135,8 @@ package final class BackendTransaction {
         summary[bucket].remove(BucketTally.weight(bucket, seed: seed, stored: old))
     }
 
+    func writeFormat() throws(BackendError) { try environment.writeFormat(summary, pointer) }
+
     private func writeSummary() throws(BackendError) {
         guard summary != environment.summary.withLock({ $0 }) else { return }
         try environment.write(summary, pointer)

@@ -2,8 +2,8 @@
 /// It is not learned from a member's data, because it would then keep parts of deleted secrets.
 ///
 /// It is a part of the format. Any change makes stored records unreadable.
-enum CompressionDictionary {
-    static let bytes = Array(text.utf8.filter { $0 != UInt8(ascii: "\n") })
+package enum CompressionDictionary {
+    package static let bytes = Array(text.utf8.filter { $0 != UInt8(ascii: "\n") })
 
     private static let text = #"""
         kubelet has sufficient memory available kubelet has no disk pressure kubelet has sufficient PID available

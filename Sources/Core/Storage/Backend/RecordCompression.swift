@@ -10,8 +10,6 @@ import MoonraftKVCodec
 
 /// A compressed record, taken apart.
 struct CompressedRecord {
-    /// Longer values stay plain. This limits the memory that a record of an untrusted file can demand.
-    static let maxValueBytes = 64 << 20
     static let prefixBytes = 9
     private static let tag: UInt8 = 1
     private static let lengthOffset = 1
@@ -49,7 +47,7 @@ struct CompressedRecord {
         self.fields = fields
         valueBytes = Int(number(at: Self.lengthOffset))
         plainChecksum = number(at: Self.checksumOffset)
-        guard valueBytes <= Self.maxValueBytes, !fields.value.isEmpty, fields.value.count <= valueBytes else {
+        guard valueBytes <= RecordCodec.maxValueBytes, !fields.value.isEmpty, fields.value.count <= valueBytes else {
             return nil
         }
     }
@@ -62,16 +60,15 @@ struct CompressedRecord {
         [UInt8](repeating: 0, count: valueBytes).withUnsafeBytes { value in
             var plain = fields
             plain.value = value
-            return [UInt8](unsafeUninitializedCapacity: plain.encodedSize) { buffer, count in
-                if let start = buffer.baseAddress { plain.encode(to: start) }
-                count = plain.encodedSize
-            }
+            return plain.encoded
         }
     }
 }
 
 /// Compresses and decompresses records for one thread. A result is valid until the next call.
-final class RecordCodec {
+package final class RecordCodec {
+    /// Longer values stay plain. This limits the memory that a record of an untrusted file can demand.
+    package static let maxValueBytes = 64 << 20
     /// Shorter values save too little.
     private static let minValueBytes = 512
     /// The protobuf tag of the value in a `KeyValue`.
@@ -85,10 +82,12 @@ final class RecordCodec {
     private var value = ScratchBuffer()
     private var record = ScratchBuffer()
 
+    package init() {}
+
     /// Nil if the record should stay as it is.
     func compress(_ plain: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
         guard plain.count > Self.minValueBytes, let fields = try? KeyValueView(plain),
-            (Self.minValueBytes...CompressedRecord.maxValueBytes).contains(fields.value.count),
+            (Self.minValueBytes...Self.maxValueBytes).contains(fields.value.count),
             !backoff.skips(bytes: plain.count), isCanonical(plain, fields)
         else { return nil }
         let stored = compress(plain, fields)
@@ -97,7 +96,7 @@ final class RecordCodec {
     }
 
     /// The plain form of a plain or compressed record; nil if it is malformed.
-    @inline(__always) func plain(_ stored: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
+    @inline(__always) package func plain(_ stored: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
         CompressedRecord.isCompressed(stored) ? CompressedRecord(stored).flatMap(decompress) : stored
     }
 

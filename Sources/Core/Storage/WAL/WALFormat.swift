@@ -40,6 +40,8 @@ import MoonraftDisk
 
 enum WALFormat {
     static let version: UInt32 = 2
+    /// Version 1 has the same layout. Its entries are those of an earlier feature level.
+    static let readableVersions = 1...version
     /// "MRAFTWAL" read as a little-endian integer.
     static let magic: UInt64 = 0x4c41_5754_4641_524d
     static let segmentHeaderBytes = 128
@@ -156,7 +158,7 @@ struct WALSegmentHeader: Equatable {
         guard moonraft_crc32c(0, raw.baseAddress, 124) == tag else {
             throw corrupt(0, "the segment header does not match its checksum")
         }
-        guard half(8) == WALFormat.version else {
+        guard WALFormat.readableVersions.contains(half(8)) else {
             throw .unsupportedVersion(segment: name, found: half(8))
         }
         guard half(12) == UInt32(WALFormat.segmentHeaderBytes), word(104) == 0, word(112) == 0 else {

@@ -26,6 +26,8 @@ struct BackupName: Hashable, Sendable {
     var revisionTime: Int64?
     /// A hash of the recipients; nil if the file is not encrypted.
     var recipients: UInt32?
+    /// A name from before release 0.8 has no steady time, so the backup ages only from the upgrade on.
+    private var isEarlier = false
 
     init(cluster: UInt64, time: Int64, revision: Int64, timelineID: UInt32, writer: UInt32) {
         self.cluster = cluster
@@ -53,22 +55,13 @@ struct BackupName: Hashable, Sendable {
         func field(_ tag: Character) -> Substring? { parts.dropFirst(6).first { $0.first == tag }?.dropFirst() }
         index = field("i").flatMap { UInt64($0) } ?? 0
         steadyTime = field("s").flatMap { Int64($0) } ?? 0
+        isEarlier = field("s") == nil
         revisionTime = field("t").flatMap { Int64($0) }
         recipients = field("k").flatMap { UInt32($0, radix: 16) }
     }
 
-    /// Throws if a base backup is from before release 0.8. Its name has no steady time.
-    static func rejectOlderRelease(_ files: some Sequence<String>, in location: String) throws(ArchiveError) {
-        let isOlder = files.contains { file in
-            file.hasPrefix(prefix) && (file.hasSuffix(".db") || file.hasSuffix(".db.age"))
-                && BackupName(fieldsOf: file) != nil && !file.split(separator: "-").contains { $0.first == "s" }
-        }
-        guard isOlder else { return }
-        throw ArchiveError(
-            "\(location) is an archive of a release before 0.8, and stays as it is. Choose a new backup.folder. To use its "
-                + "data, save a snapshot in etcd's format with the old release (`moonraft backup restore --format etcd "
-                + "--output FILE`), and restore that; see UPGRADING.md")
-    }
+    /// False before release 0.6, which archived no changes.
+    var hasIndex: Bool { !isEarlier || index > 0 }
 
     /// The object with the SHA-256 of an encrypted backup. Nil for a plain one, which ends with its own.
     var checksumObject: String? { recipients == nil ? nil : "sha256-\(text).txt" }
@@ -76,7 +69,8 @@ struct BackupName: Hashable, Sendable {
     var text: String {
         """
         \(Self.prefix)\(cluster.hexadecimal)-\(CompactTime.text(time))-r\(revision)-\(timelineID.hexadecimal)-\
-        \(writer.hexadecimal)-i\(index)-s\(steadyTime)\(revisionTime.map { "-t\($0)" } ?? "")\
+        \(writer.hexadecimal)\(hasIndex ? "-i\(index)" : "")\(isEarlier ? "" : "-s\(steadyTime)")\
+        \(revisionTime.map { "-t\($0)" } ?? "")\
         \(recipients.map { "-k\($0.hexadecimal).db.age" } ?? ".db")
         """
     }

@@ -40,7 +40,7 @@ struct Timeline: Sendable {
     init(id: UInt32, bases: [BackupName], changes: [ChangesName]) {
         self.id = id
         self.bases = bases.filter { $0.timelineID == id }.sorted {
-            ($0.index, $0.steadyTime, $0.time) < ($1.index, $1.steadyTime, $1.time)
+            ($0.index, $0.revision, $0.steadyTime, $0.time) < ($1.index, $1.revision, $1.steadyTime, $1.time)
         }
         self.changes = changes.filter { $0.timelineID == id }.sorted {
             ($0.indexes.lowerBound, $1.indexes.upperBound) < ($1.indexes.lowerBound, $0.indexes.upperBound)
@@ -55,9 +55,7 @@ struct Timeline: Sendable {
         }
         // A base backup expires before its changes. In this order, no base backup is listed without them.
         let changes = try listTwice(ChangesName.prefix).compactMap(ChangesName.init)
-        let files = try listTwice(BackupName.prefix)
-        try BackupName.rejectOlderRelease(files, in: store.location)
-        let bases = files.compactMap { BackupName($0) }
+        let bases = try listTwice(BackupName.prefix).compactMap { BackupName($0) }
         return Set(bases.map(\.timelineID) + changes.map(\.timelineID))
             .map { Timeline(id: $0, bases: bases, changes: changes) }
             .sorted { ($0.newest.time, $0.id) < ($1.newest.time, $1.id) }
@@ -87,7 +85,7 @@ struct Timeline: Sendable {
             let run = runs.first { $0.first <= base.index + 1 && base.index < $0.last.indexes.upperBound }
             if let last = run?.last { end = Point(time: max(end.time, last.time), revision: last.revision) }
             var window = Window(bases: [base], end: end, lastIndex: run?.last.indexes.upperBound ?? base.index)
-            if let reach = windows.last?.lastIndex, base.index <= reach {
+            if let reach = windows.last?.lastIndex, base.index <= reach, base.hasIndex {
                 window.bases = windows.removeLast().bases + [base]
             }
             windows.append(window)
@@ -118,7 +116,7 @@ struct Timeline: Sendable {
         if awaitsChanges(before: last, changeInterval: changeInterval) { windows.removeLast() }
         var defects: [String] = []
         for (before, after) in zip(windows, windows.dropFirst()) {
-            guard changeInterval > .zero, before.end.revision < after.start.revision else {
+            guard changeInterval > .zero, before.bases[0].hasIndex, before.end.revision < after.start.revision else {
                 continue
             }
             let advice = changes.isEmpty ? " (if the cluster archives none, add --backup.change-interval 0)" : ""

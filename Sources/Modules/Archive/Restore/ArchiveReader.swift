@@ -280,7 +280,7 @@ struct ArchiveReader {
         let index = state.machine.appliedIndex
         // A later backup without later entries shows that the cluster was idle.
         if case .time(let second) = point,
-            timeline?.bases.contains(where: { $0.time >= second && $0.index <= index }) == true
+            timeline?.bases.contains(where: { $0.time >= second && $0.hasIndex && $0.index <= index }) == true
         {
             return
         }

@@ -11,6 +11,7 @@ import MoonraftSnapshots
 import MoonraftStateMachine
 import MoonraftStorage
 import MoonraftText
+import MoonraftUpgrade
 import MoonraftWire
 
 /// A base backup in a temporary directory, with a state machine that applies later entries to it. Used by one thread.
@@ -50,6 +51,7 @@ final class ReplayedState {
         reader = try LMDBRecordReader(backend, fatal: options.fatal)
         var configuration = StateMachineConfiguration()
         configuration.quotaBytes = -1
+        configuration.translateEarlierEntry = EarlierEntries.translate
         machine = StateMachine(
             store: MVCCStore(configuration: options.node.store), reader: reader, configuration: configuration)
         let state = try backend.makeReader()
@@ -82,6 +84,7 @@ final class ReplayedState {
         // Without its digest, the file is a database.
         guard truncate(path, off_t(file.dataBytes)) == 0 else { throw DiskError(.write, path: path, .system(errno)) }
         try PosixDisk().rename(path, to: BackendFiles.data(scratch.path))
+        try file.migrate(in: scratch.path, configuration)
         return try Backend(path: scratch.path, configuration: configuration, checksRecords: false)
     }
 

@@ -118,7 +118,7 @@ final class ArchiveContext: Sendable {
 
     /// Lists the archive, and compares it with what this member has written.
     ///
-    /// - Throws: also if the archive belongs to another cluster, or to an older release, or does not take this member's recipients.
+    /// - Throws: also if the archive belongs to another cluster, or does not take this member's recipients.
     func scan(on workers: StoreWorkers) throws -> BackupPlan {
         let (written, scan) = progress.withLock { ($0.needsBase ? nil : $0.run, $0.listing.beginScan()) }
         func lacksWritten(_ timeline: Timeline) -> Bool {
@@ -137,12 +137,6 @@ final class ArchiveContext: Sendable {
         progress.withLock { progress in
             progress.listing.finish(scan, with: timeline)
             if let lostThrough { progress.lostThrough = lostThrough }
-        }
-        do {
-            try BackupName.rejectOlderRelease(names, in: store.location)
-        } catch {
-            progress.withLock { $0.recipients = .failure(error) }
-            throw error
         }
         try ArchiveOwnership.check(names, cluster: node.clusterID, allowed: options.allowedCluster)
         try recordAddresses(names, on: workers)
@@ -334,7 +328,6 @@ final class ArchiveContext: Sendable {
             let files = try store.list("")
             // Those of a copy's original have the same names.
             _ = try addresses.unrecorded(in: Set(files), cluster: own.0, allowed: options.allowedCluster)
-            try BackupName.rejectOlderRelease(files, in: store.location)
             for file in files where file.hasSuffix(DirectoryStore.unfinished) {
                 let name = String(file.dropLast(DirectoryStore.unfinished.count))
                 let writer =

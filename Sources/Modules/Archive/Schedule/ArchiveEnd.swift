@@ -22,7 +22,7 @@ struct ArchiveEnd: Equatable {
     }
 
     init(of timeline: Timeline) {
-        self.init(timelineID: timeline.id, index: timeline.bases.map(\.index).min() ?? 0)
+        self.init(timelineID: timeline.id, index: timeline.bases.first(where: \.hasIndex)?.index ?? 0)
         guard let (first, last) = timeline.runs.last, last.indexes.upperBound > index else { return }
         index = last.indexes.upperBound
         runStart = first
@@ -41,7 +41,7 @@ extension Timeline {
     ///
     /// - Parameter log: from the last archived entry on, of a member that has caught up since the archive was listed.
     func isLeft(by log: AppliedLog) -> Bool {
-        let indexes = bases.map(\.index) + changes.map(\.indexes.upperBound)
+        let indexes = bases.filter(\.hasIndex).map(\.index) + changes.map(\.indexes.upperBound)
         return indexes.contains { $0 > log.index || $0 <= log.forkIndex } || newest.revision > log.revision
             || endsWithAnotherEntry(than: log) || hasRevision(writtenAgainIn: log)
     }

@@ -41,7 +41,6 @@ struct BackupOptions: Equatable, Sendable {
             throw DiskError(.open, path: store.location, .system(errno))
         }
         let files = Set(try store.list(BackupName.prefix))
-        try BackupName.rejectOlderRelease(files, in: store.location)
         try ArchiveOwnership.check(files, cluster: cluster, allowed: allowedCluster)
         // All members are about to get these options, so their recorded ones do not count.
         _ = try RecordedSettings(files, cluster: cluster, member: 0, members: [], self)

@@ -1,20 +1,21 @@
-import MoonraftBolt
 import MoonraftDisk
-import MoonraftStorage
 
-/// Fills a new backend with the contents of an etcd database.
-enum EtcdInstallation {
+extension Backend {
+    package typealias AddPair = (BackendBucket, UnsafeRawBufferPointer, UnsafeRawBufferPointer)
+        throws(BackendFileError) -> Void
+
     /// The size of the buffer for pairs. Each time it is full, one durable transaction follows.
     private static let batchBytes = 32 << 20
 
-    static func fill(_ backend: Backend, from file: BoltFile) throws {
+    /// Fills a new backend with the pairs of another file. Its records must ascend.
+    package func fill(_ read: (@escaping AddPair) throws(BackendFileError) -> Void) throws {
         var batch = PairBatch()
         var failure: BackendError?
         do throws(BackendFileError) {
-            _ = try EtcdImport.read(file) { bucket, key, value throws(BackendFileError) in
+            try read { [self] bucket, key, value throws(BackendFileError) in
                 batch.add(bucket, key, value)
-                guard batch.bytes.count >= batchBytes else { return }
-                do throws(BackendError) { try batch.write(to: backend) } catch {
+                guard batch.bytes.count >= Self.batchBytes else { return }
+                do throws(BackendError) { try batch.write(to: self) } catch {
                     failure = error
                     throw BackendFileError("bucket \(bucket.name)", "\(error)")
                 }
@@ -23,7 +24,7 @@ enum EtcdInstallation {
             if let failure { throw failure }
             throw error
         }
-        try batch.write(to: backend)
+        try batch.write(to: self)
     }
 }
 
