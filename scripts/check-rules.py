@@ -39,6 +39,7 @@ HAND_WRITTEN_PROTOBUF = {
         ImportStep RecordBatch SourceChanges RangeStreamCall SnapshotWorker""",
     "it must decode the client's bytes exactly as a real write does": "DryRunCall",
     "it converts a message that has not arrived as a whole": "PartialJSON",
+    "it reads messages that no longer exist, and all members must write the same bytes": "Core/Upgrade/",
     "members compare a hash of these bytes": "StateHash UsersAndRoles AuthState+Storage",
 }
 FIELD_NUMBERS = re.compile(r"ProtoReader\(|readFields\(|NumberFields\(|\.(u?int64|data|message|nested)\(\d+,")

@@ -67,7 +67,8 @@ package struct DatabaseMigration {
 
     /// Checks the structure of the file, which LMDB trusts, and finds out what has to change.
     private func survey(_ database: StoredDatabase) throws -> (bytes: UInt64, hasZstd: Bool) {
-        var (bytes, hasZstd) = (UInt64(0), false)
+        var bytes: UInt64 = 0
+        var hasZstd = false
         let advance = meter(database, from: 0)
         try database.file.walkStored(BackendBucket.allCases) { bucket, key, stored in
             bytes += UInt64(key.count + stored.count)
@@ -79,7 +80,8 @@ package struct DatabaseMigration {
 
     private func meter(_ database: StoredDatabase, from start: UInt64) -> (Int) -> Void {
         let total = start + database.file.byteCount
-        var (done, next) = (start, start)
+        var done = start
+        var next = start
         return { [report] bytes in
             if done >= next {
                 report(.progress(format: database.format, done: done, total: total))

@@ -9,7 +9,6 @@
 
 import MoonraftDisk
 import MoonraftFormats
-import MoonraftKVCodec
 import MoonraftStateMachine
 import MoonraftStorage
 import MoonraftWire
@@ -90,31 +89,5 @@ extension BackendSummary {
         }
         guard let summary = value.withUnsafeBytes(Self.init(encoded:)) else { return nil }
         self = summary
-    }
-}
-
-extension [UInt8] {
-    /// The last number with this tag in a protobuf message, or 0.
-    func field(_ number: UInt32) throws -> UInt64 {
-        try withUnsafeBytes { bytes in
-            var reader = ProtoReader(bytes)
-            var found: UInt64 = 0
-            while let tag = try reader.next() {
-                if tag.field == number { found = try reader.uint64(tag) } else { try reader.skip(tag) }
-            }
-            return found
-        }
-    }
-
-    /// The strings or messages with this tag in a protobuf message.
-    func repeatedField(_ number: UInt32) throws -> [[UInt8]] {
-        try withUnsafeBytes { bytes in
-            var reader = ProtoReader(bytes)
-            var found: [[UInt8]] = []
-            while let tag = try reader.next() {
-                if tag.field == number { found.append(Array(try reader.slice(tag))) } else { try reader.skip(tag) }
-            }
-            return found
-        }
     }
 }

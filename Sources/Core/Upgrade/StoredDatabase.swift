@@ -51,7 +51,8 @@ package struct StoredDatabase {
     package func walk(
         _ buckets: [BackendBucket] = BackendBucket.allCases, onRead: (Int) -> Void = { _ in }, _ body: Backend.AddPair
     ) throws(BackendFileError) {
-        let (zstd, lz4) = (ZstdRecordDecoder(), RecordCodec())
+        let zstd = ZstdRecordDecoder()
+        let lz4 = RecordCodec()
         var found = BackendSummary()
         var metaPairs = meta.pairs
         try file.walkStored(buckets) { bucket, key, stored throws(BackendFileError) in
