@@ -23,7 +23,6 @@ ignored="$(git ls-files --others --ignored --exclude-standard --directory -- con
 [ -z "${MOONRAFT_NO_BUILD:-}" ] || problems+=("with MOONRAFT_NO_BUILD, the programs may be those of another commit")
 newest="$(sed -n '/^## /{s///p;q}' CHANGELOG.md)"
 [ "$newest" = "$version" ] || problems+=("the program is $version, but the newest section of CHANGELOG.md is \"$newest\"")
-! grep -qi '^## Unreleased' UPGRADING.md || problems+=("UPGRADING.md still has the section Unreleased")
 grep -qF ".upToNextMinor(from: \"$version\")" README.md || problems+=("the .package line of README.md does not name $version")
 for field in version appVersion; do
     grep -qx "$field: $version" deploy/helm/moonraft/Chart.yaml || problems+=("the $field of the chart is not $version")

@@ -106,7 +106,6 @@ def test_a_clean_tree_whose_versions_agree_is_built(repository):
     ("touch deploy/key.pem", "the packages would contain files that git ignores: deploy/key.pem"),
     ("export MOONRAFT_NO_BUILD=1", "with MOONRAFT_NO_BUILD, the programs may be those of another commit"),
     ("sed -i '1a ## Unreleased' CHANGELOG.md", 'the program is %s, but the newest section of CHANGELOG.md is "Unreleased"' % VERSION),
-    ("echo '## Unreleased' >>UPGRADING.md", "UPGRADING.md still has the section Unreleased"),
     ("sed -i 's/from: \"/&1/' README.md", "the .package line of README.md does not name " + VERSION),
     ("sed -i 's/^appVersion: /&1/' " + CHART, "the appVersion of the chart is not " + VERSION),
     ("git commit -qm later --allow-empty", "the tag %s names another commit" % VERSION),
