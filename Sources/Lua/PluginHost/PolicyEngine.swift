@@ -21,10 +21,10 @@ import Synchronization
 package final class PolicyEngine: Sendable {
     package enum LoadFailure: UInt8, AtomicRepresentable {
         case none
-        /// No plugin of the missing set checks credentials, so the member can still identify administrators.
-        case withoutAuthn
-        /// The missing set may check credentials.
-        case mayIncludeAuthn
+        /// The missing set has no say in who is an administrator, so the member can still identify them.
+        case administratorsKnown
+        /// The missing set may check credentials, or deny a caller whom the member's own plugins identify.
+        case administratorsUnknown
     }
 
     package let holder: PluginSetHolder

@@ -94,12 +94,15 @@ package final class SharedPlugins: Sendable {
         thread.withLock { $0 }?.join(until: { Instant.now > deadline })
     }
 
+    /// Why this member cannot load the active set; nil if it has, or is still trying for the first time.
+    package var problem: String? { state.withLock { $0.problem } }
+
     /// Waits until the active plugins are loaded. Returns false when they cannot be, or when that takes longer than
     /// `seconds`.
     package func waitUntilLoaded(seconds: Int) -> Bool {
         let deadline = Instant.now + .seconds(seconds)
         while (engine.holder.current.shared?.activation ?? 0) < engine.required.load(ordering: .acquiring) {
-            if Instant.now > deadline || state.withLock({ $0.problem }) != nil { return false }
+            if Instant.now > deadline || problem != nil { return false }
             usleep(1_000)
         }
         return true
@@ -211,10 +214,12 @@ package final class SharedPlugins: Sendable {
             } catch {
                 retry = (cluster.activation, now + SharedPlugins.retryInterval)
                 let missing = try? SharedBindings(cluster, activation: cluster.activation, set: cluster.active)
+                let deciding: HookSet = engine.holder.current.hasAuthn ? [.authn, .authz] : .authn
+                let mayDecide = missing?.mayHave(anyOf: deciding) ?? true
                 owner.report(on: cluster.activation) { state in
                     state.problem = "\(error)"
                     engine.loadFailure.store(
-                        missing?.mayAuthenticate == false ? .withoutAuthn : .mayIncludeAuthn, ordering: .relaxed)
+                        mayDecide ? .administratorsUnknown : .administratorsKnown, ordering: .relaxed)
                 }
                 // Leases still expire. Their keys must not end unreported.
                 let own = engine.holder.current.keySubscriptions

@@ -26,6 +26,7 @@ final class EvalService: Sendable {
         if parts.count > 1 { request.trail?.describe(nil, [("source", .array(parts.map { .string($0) }))]) }
         guard let gate = request.path.gate else { throw RPCStatus.noPlugins }
         request.whenReadable(serializable: false) { [self] in
+            if gate.isOutdated { throw RPCStatus.pluginsMissing }
             request.path.decide(for: request.call) {
                 request.mayTakeSnapshot
             } then: { [self] isAllowed in

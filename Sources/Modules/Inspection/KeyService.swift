@@ -42,7 +42,7 @@ final class KeyService: Sendable {
         }
         try range.encoded.withUnsafeBytes { message in
             if let error = request.context.validationError(.range, message) { throw error }
-            request.admit(.range, message, checks: [.plugins] + .decoded) { request, message in
+            request.admit(.range, message) { request, message in
                 let range: Etcdserverpb_RangeRequest = try decodeMessage(message)
                 request.whenReadable(serializable: isSerializable) { try body(request, range) }
             }

@@ -4,6 +4,7 @@ import FoundationEssentials
 import Glibc
 import Logging
 import MoonraftAPI
+import MoonraftBase
 import MoonraftNode
 import MoonraftPluginHost
 import MoonraftPluginRuntime
@@ -117,8 +118,12 @@ final class Reloader: Sendable {
     }
 
     /// The functions for the HTTP endpoint.
-    var administration: PluginAdministration {
-        PluginAdministration(
-            list: { [engine] in engine.listJSON }, reload: { [self] in reload("HTTP", by: $0) })
+    func administration(beside shared: SharedPlugins) -> PluginAdministration {
+        PluginAdministration { [engine] in
+            guard let problem = shared.problem else { return engine.listJSON }
+            throw RPCStatus(.failedPrecondition, "moonraft: the plugins of the cluster cannot be loaded: \(problem)")
+        } reload: { [self] in
+            reload("HTTP", by: $0)
+        }
     }
 }

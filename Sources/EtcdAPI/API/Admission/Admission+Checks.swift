@@ -105,7 +105,7 @@ extension Admission {
         }
         // The operator must be able to replace a set that does not load, unless it might have denied this caller
         // access.
-        if path.gate?.engine.loadFailure.load(ordering: .relaxed) != .withoutAuthn {
+        if path.gate?.engine.loadFailure.load(ordering: .relaxed) != .administratorsKnown {
             let plugins = checkPlugins()
             guard plugins.isAllowed else { return plugins }
         }

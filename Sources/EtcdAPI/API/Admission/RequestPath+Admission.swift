@@ -10,8 +10,9 @@ extension [AdmissionCheck] {
     fileprivate static let unaryWithoutHooks: Self = [.decodingCost, .call, .user]
     /// The same for a message that is too long for a write. Only a transaction that reads gets beyond `size`.
     fileprivate static let oversized: Self = [.decodingCost, .size, .plugins, .call, .user]
-    /// A unary request after its service has decoded it, or one that the service has made from it.
-    package static let decoded: Self = [.permissions] + AdmissionCheck.hooks + [.permissions]
+    /// A unary request after its service has decoded it, or one that the service has made from it. Its own method may be one
+    /// that is served while the plugins fail to load.
+    package static let decoded: Self = [.plugins, .permissions] + AdmissionCheck.hooks + [.permissions]
     /// A message of a stream, or a request for an ``OriginalClient``.
     package static let message: Self = [.plugins, .user] + AdmissionCheck.hooks + [.permissions]
 }

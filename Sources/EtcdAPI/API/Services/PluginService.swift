@@ -31,7 +31,7 @@ final class PluginService {
 
     func status(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let _: Google_Protobuf_Empty = try decodeMessage(message)
-        request.respond(Google_Protobuf_StringValue(admin?.list() ?? "[]").encoded)
+        request.respond(Google_Protobuf_StringValue(try admin?.list() ?? "[]").encoded)
     }
 
     func reload(_ request: Request, _ message: UnsafeRawBufferPointer) throws {

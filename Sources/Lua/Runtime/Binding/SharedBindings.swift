@@ -6,7 +6,7 @@ package struct SharedBindings: Sendable {
     package let activation: UInt64
     /// The number of the set; 0 for the one without plugins.
     package let set: UInt64
-    package let bindings: [PluginBinding]
+    package var bindings: [PluginBinding]
     /// By name.
     private var packages: [String: PluginPackage]
     /// The versions that only a shadow runs, by its id.
@@ -74,9 +74,9 @@ package struct SharedBindings: Sendable {
     /// The file name that errors use for the bindings.
     package static func fileName(set: UInt64) -> String { "bindings (set \(set))" }
 
-    /// Whether a package has an `authn` hook, or a manifest from which that cannot be determined.
-    package var mayAuthenticate: Bool {
-        packages.values.contains { (try? PluginManifest($0))?.hooks.contains(.authn) ?? true }
+    /// Whether a package has one of these hooks, or a manifest from which that cannot be determined.
+    package func mayHave(anyOf hooks: HookSet) -> Bool {
+        packages.values.contains { (try? PluginManifest($0))?.hooks.isDisjoint(with: hooks) != true }
     }
 
     /// The keys whose end its plugins may have to see, for a member that cannot load them.

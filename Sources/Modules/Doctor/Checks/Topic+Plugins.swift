@@ -16,7 +16,7 @@ extension Topic {
                 Check(
                     name: "plugins-missing", severity: .critical,
                     advice:
-                        "Correct the error on that member, which then recovers by itself. If that is not possible, use `moonctl plugin rollback`.",
+                        "Correct the error on that member, which then recovers by itself. If the set itself is wrong, push and activate a corrected one, or use `moonctl plugin rollback`.",
                     command: "moonctl plugin status",
                     leadsTo: [.notServing], logLines: ["the plugins of the cluster cannot be loaded"],
                     detector: .member { member in

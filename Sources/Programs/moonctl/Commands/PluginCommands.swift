@@ -146,7 +146,7 @@ struct PluginCommands: AsyncParsableCommand {
         do {
             return try JSONDecoder().decode(Response.self, from: Data(response.body))
         } catch {
-            let text = SettingText.trimmed(String(decoding: response.body.prefix(200), as: UTF8.self))
+            let text = SettingText.trimmed(String(decoding: response.body.prefix(2000), as: UTF8.self))
             throw ConnectError("\(endpoint): HTTP status \(response.status): \(text)")
         }
     }
