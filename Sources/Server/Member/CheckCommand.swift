@@ -9,7 +9,10 @@ struct CheckCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "check",
         abstract: "Check settings and plugins without starting.",
-        discussion: "If the file lists several members and none is selected, checks them all.")
+        discussion: """
+            If the file lists several members and none is selected, checks them all. It also loads the shared plugins that \
+            are active in the data directory, which it does not change.
+            """)
 
     @OptionGroup var file: ConfigurationOptions
 
@@ -57,8 +60,18 @@ struct CheckCommand: ParsableCommand {
             }
             let users = loaded.configuration.auth.usersFile
             for warning in users.isEmpty ? [] : try DeclaredUsers.read(users).warnings { print("warning: \(warning)") }
+            try Self.checkStoredSet(beside: plugins, in: loaded.configuration.member.dataDirectory, whose: whose)
             print("\(whose)configuration ok, \(plugins.set.plugins.count) plugins ok")
         }
+    }
+
+    /// A database that cannot be read is no error of the configuration: the member may repair it, or run as another user.
+    private static func checkStoredSet(beside plugins: LoadedPlugins, in dataDirectory: String, whose: String) throws {
+        let problem: String?
+        do { problem = try plugins.problemOfStoredSet(in: dataDirectory) } catch {
+            return print("warning: \(whose)the shared plugins are not checked: \(error)")
+        }
+        if let problem { throw ConfigurationError(message: whose + problem) }
     }
 
     /// Whether the private keys of this member are on this machine.
