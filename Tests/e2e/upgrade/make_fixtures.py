@@ -44,7 +44,7 @@ def make(number, directory):
         record_restored(built(number), directory / "snapshot.db", directory / "restored")
         save("restored-%d" % number, directory / "restored", ["data", "answers.json"])
     if number == 4:
-        record_outdated(built(number), directory / "outdated")
+        record_outdated(built(4), built(3), directory / "outdated")
         save("outdated-4", directory / "outdated", ["data", "answers.json"])
 
 
