@@ -129,7 +129,7 @@ package struct SnapshotRestore {
             clusterID ^= UInt64(Self.checksum(commands, report.hash)) << 16
         }
         var member = NewMember(clusterID: clusterID, memberID: own.id, meta: meta, members: voters)
-        member.lineage = meta.lineage.restored(at: report.meta.appliedIndex)
+        member.lineage = meta.lineage.restored(at: max(1, report.meta.appliedIndex))
         // All members get the same entries, so they count as committed.
         member.entries = commands.map { (meta.appliedTerm, $0) }
         member.hardState = WALHardState(

@@ -46,12 +46,14 @@ package struct MigratedMeta {
         let index = number(StateKey.appliedIndex)
         let term = number(StateKey.appliedTerm)
 
+        var stored = try Format_LineageIdentity(serializedBytes: values[StateKey.lineage] ?? [])
+        // Release 0.6 did not note where a backup ended. Every backup has the first entry.
+        if stored.cause == Lineage.Cause.restore.rawValue { stored.backupIndex = max(1, stored.backupIndex) }
+        var lineage = try Lineage(proto: stored)
         // Releases before 0.6 had no lineages. The first leader assigns the id, as after a bootstrap.
-        var lineage = try values[StateKey.lineage]?.withUnsafeBytes { try Lineage($0) } ?? Lineage()
-        if lineage.cause == .unknown, index > 0 {
-            lineage = Lineage(.bootstrap)
-            values[StateKey.lineage] = lineage.encoded
-        }
+        if lineage.cause == .unknown, index > 0 { lineage = Lineage(.bootstrap) }
+        // This drops the fields that are gone, as a member does that stores its lineage after the upgrade.
+        if lineage.cause != .unknown { values[StateKey.lineage] = lineage.encoded }
 
         // The level stays, because it says how the entries after the applied one were meant. Releases before 0.6 stored a
         // lower number or none, and so did a restore by 0.6.
