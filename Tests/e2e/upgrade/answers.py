@@ -69,7 +69,7 @@ def ask(member, writer, asking=TODAY):
     sets = printed("plugin", "list", "-w", "json")
     answers["active set"] = sets["active"]
     answers["sets of plugins"] = [{field: one[field] for field in ("number", "created", "bindings", "packages")} for one in sets["sets"]]
-    if writer.has_history_command:
+    if writer.stores_times:
         answers["times"] = [[version["revision"], version.get("earliest"), version.get("latest")]
                             for version in printed("history", text(MARK), "-o", "json")["versions"]]
     if writer.applies_settings:

@@ -24,8 +24,9 @@ class Release:
     plugins: Path
 
     @property
-    def has_history_command(self):
-        return self.format >= 2
+    def stores_times(self):
+        """Those of its revisions, in the database."""
+        return self.format >= 3
 
     @property
     def archives_changes(self):

@@ -14,8 +14,7 @@ def assert_answers(member, number, expected):
     """The member answers as the release of that format did."""
     found = ask(member, built(number))
     assert found.keys() == expected.keys()
-    # The database of format 2 has no times, so its backups have none.
-    for subject in [subject for subject in expected if (number, subject) != (2, "times")]:
+    for subject in expected:
         assert found[subject] == expected[subject], "%s: %s instead of %s" % (subject, found[subject], expected[subject])
 
 
