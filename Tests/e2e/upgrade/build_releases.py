@@ -13,8 +13,10 @@ from harness import ROOT
 
 #: All commits are built in this clone, so that the packages which they share are compiled once.
 CLONE = BUILT / "clone"
-FLAGS = ["-debug-info-format", "none", "-Xcc", "-O2", "-Xswiftc", "-use-ld=lld", "-Xswiftc", "-whole-module-optimization",
-         "-Xswiftc", "-num-threads", "-Xswiftc", "2", "-Xswiftc", "-disable-batch-mode", "-Xswiftc", "-no-emit-module-separately-wmo"]
+#: A quick debug build. The script that makes ours asks for traits, which older packages lack.
+COMPILER_FLAGS = ["-use-ld=lld", "-index-ignore-system-modules", "-whole-module-optimization", "-num-threads", "2",
+                  "-disable-batch-mode", "-no-emit-module-separately-wmo"]
+FLAGS = ["-debug-info-format", "none", "-Xcc", "-O2", *(word for flag in COMPILER_FLAGS for word in ("-Xswiftc", flag))]
 
 
 def build(release, commit):

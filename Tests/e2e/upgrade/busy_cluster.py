@@ -65,7 +65,7 @@ def assert_members_agree(cluster):
     for member in cluster.list():
         await_service(member)
     equal_hashes(cluster)
-    eventually(lambda: len({member.client.call("Maintenance.Hash").hash for member in cluster.list()}) == 1, 60, 0.5)
+    eventually(lambda: len({member.client.call("Maintenance.Hash").hash for member in cluster.list()}) == 1, 20, 0.5)
     for member in cluster.list():
         assert not member.client.call("Maintenance.Alarm").alarms, member.tail()
         assert not (member.data / "member/damaged.mdb").exists(), "a repair has hidden a difference:\n" + member.tail()
