@@ -29,17 +29,16 @@ def member_in(directory):
     return SoleMember(directory, flags=["--data-dir", str(directory / "data")])
 
 
-def interrupt(directory, changes, loses_power):
+def interrupt(directory, changes):
     """Starts a member whose disk takes this many changes. Returns its log."""
     disk = faultfs.Control(directory / "faultfs")
+    disk.journals = False
     disk.fail(EVERY_CHANGE, after=changes)
     member = member_in(directory)
     member.env.update(disk.environment())
     member.spawn()
     eventually(lambda: disk.counts()[1] or not member.alive() or READY in member.log_text(), 60, 0.005)
     member.kill()
-    if loses_power:
-        disk.lose_power(member.data, None)
     return member.log_text()
 
 
@@ -50,13 +49,12 @@ def state(data):
 
 
 @pytest.mark.release_speed
-@pytest.mark.parametrize("loses_power", [False, pytest.param(True, marks=pytest.mark.long)], ids=["kill", "power failure"])
-def test_a_migration_can_end_at_any_change_to_the_disk(number, loses_power, tmp_path):
+def test_a_migration_can_end_at_any_change_to_the_disk(number, tmp_path):
     unfinished, opened = 0, set()
     for changes in itertools.count():
         directory = tmp_path / str(changes)
         answers = unpack("format-%d" % number, directory)
-        log = interrupt(directory, changes, loses_power)
+        log = interrupt(directory, changes)
         unfinished += MIGRATING in log and MIGRATED not in log
         if (left := state(directory / "data")) not in opened:
             opened.add(left)

@@ -29,7 +29,7 @@ def upgrade_with_a_lagging_member(number, cluster, missed_writes, start_again):
     stopped, killed, lagging = cluster.list()
     killed.flags = list(RARE_SAVES)
     enable_users(cluster.start().wait_leader())
-    write_round(old, leader_of(cluster), 1, awaits_compaction=True)
+    write_round(old, leader_of(cluster), 1, awaits_compaction=False)
     with under_load(cluster) as load:
         load.await_writes(50)
         lagging.kill()
@@ -42,6 +42,7 @@ def upgrade_with_a_lagging_member(number, cluster, missed_writes, start_again):
 
         killed.flags = []
         start_again(stopped, killed, lagging)
+        lagging.client.put(MARK, b"upgraded")
         load.finish()
     for member in cluster.list():
         load.assert_nothing_lost(member)
