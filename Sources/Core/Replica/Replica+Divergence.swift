@@ -46,6 +46,7 @@ extension Replica {
     func compareHashes(_ now: Instant) {
         for report in integrity.takeOwnReports() { compare(report, of: raft.id, now: now) }
         guard raft.role == .leader, hasAppliedInTerm, !isDamaged, raft.progress.count > 1 else { return }
+        guard machine.hasComparableHash else { return }
         let peers = raft.progress.filter { participation.info(of: $0.id) != nil }
         let current = peers.filter {
             isReachable($0.id) && raft.hasReplicated(membership.management.caughtUpIndex, to: $0.id)

@@ -11,8 +11,20 @@ extension StateMachine {
             return ApplyResult(revision: store.currentRevision, effect: .featureLevelUnsupported(level))
         }
         guard level > featureLevel else { return ApplyResult(revision: store.currentRevision) }
+        if featureLevel < .oldest { alignAfterMigration() }
         featureLevel = level
         return ApplyResult(revision: store.currentRevision, effect: .featureLevelRaised)
+    }
+
+    /// Members stop at different entries before a migration. So one has applied an entry with the old release and another with
+    /// this one, and they have not noted it quite alike. From the end of the old level on, their states must be equal.
+    private func alignAfterMigration() {
+        // Release 0.4 did not know when a user was created. Only open streams need that, and none has outlasted the migration.
+        for var user in auth.sortedUsers {
+            user.createdAt = user.sessionsSince
+            auth.set(user)
+        }
+        plugins.storeAgain()
     }
 }
 

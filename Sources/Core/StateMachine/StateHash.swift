@@ -18,6 +18,9 @@ extension StateMachine {
         return writer.bytes.withUnsafeBytes { moonraft_crc32c(0, $0.baseAddress, $0.count) }
     }
 
+    /// False for data of a release before 0.6, until the raise of its level has evened out how its users were noted.
+    package var hasComparableHash: Bool { featureLevel >= .release06 }
+
     /// A hash of all replicated state. It is equal on members that have applied the same entries. For tests and the
     /// simulator, because it reads every record. Do not call it inside a batch.
     package func stateHash() -> UInt32 {

@@ -50,6 +50,9 @@ package struct PluginState: Sendable {
 
     package init() {}
 
+    /// Makes the next commit write the numbers, in the present encoding.
+    mutating func storeAgain() { if !isUnused { changes += 1 } }
+
     package var sortedSets: [PluginSetRecord] { sets.values.sorted { $0.number < $1.number } }
     /// Whether nothing has ever been stored.
     package var isUnused: Bool { lastOrder == 0 && lastSet == 0 && lastActivation == 0 }

@@ -363,6 +363,7 @@ struct ArchiveReader {
     private func compare(_ frame: ChangeFrame, of name: ChangesName, with machine: StateMachine) throws -> Bool {
         guard frame.cluster == name.cluster else { throw ArchiveError("it belongs to another cluster") }
         guard let hash = frame.runningHash, frame.entries.last?.index == machine.appliedIndex else { return false }
+        guard machine.hasComparableHash else { return false }
         guard hash == machine.runningHash else {
             throw ArchiveError(
                 "the state after entry \(machine.appliedIndex) differs from the one that the cluster had")
@@ -429,7 +430,7 @@ struct ArchiveReader {
                 _ = try replay(before.state, &timeline, until: .index(goal)) { replayed in
                     reached = replayed.description
                     guard
-                        replayed.machine.appliedIndex > goal
+                        replayed.machine.appliedIndex > goal || !state.machine.hasComparableHash
                             || replayed.machine.runningHash == state.machine.runningHash
                     else {
                         throw ArchiveError("\(name.text) differs from what the changes make of \(before.name.text)")
