@@ -35,6 +35,12 @@ struct LinkTests {
         #expect(isStored(at: 100, takesOver: true) { $0.run = 2 })
     }
 
+    @Test func aLateHeartbeatDoesNotReviveALinkThatHasEnded() {
+        var ended = stored
+        ended.direction = .none
+        #expect(ended.successor(.with { $0.state = stored }, now: 200) == nil)
+    }
+
     @Test func theLagGrowsOnlyWhenTheLinkIsDead() {
         #expect(stored.lag(revision: 50, now: 115) == (3, 0.5))
         #expect(stored.lag(revision: 50, now: 160) == (33, 60.5))

@@ -74,7 +74,7 @@ import Testing
     private func migrate() throws -> (outcome: Outcome, alarms: [String], steps: [String]) {
         let outcome = try console.run("migrate --cut-over --from \(etcd.endpoint)")
         let steps = target.calls().filter { $0.hasPrefix("Import ") }.map { String($0.dropFirst("Import ".count)) }
-        let alarms = etcd.calls().filter { $0.hasSuffix(alarm) }.compactMap {
+        let alarms = etcd.calls().filter { $0.hasSuffix("alarm: CORRUPT") }.compactMap {
             $0.split(separator: " ").dropFirst(2).first
         }
         return (outcome, alarms.map(String.init), steps)
@@ -117,12 +117,13 @@ import Testing
     @Test func anInterruptedRunOpensEtcdAndMergesASnapshotAcrossACompaction() throws {
         try offerSnapshot(compactionAt: 5)
         etcd.on("Alarm", "alarms { \(alarm) }")
-        target.on("Import", "4 0 5 3", "4 0 5 3", "5 0 5 2", "5 0 5 2", "6 0 5 2 0 1")
+        target.on("Import", "4 0 5 3", "4 0 5 3", "4 0 5 3", "5 0 5 2", "5 0 5 2", "6 0 5 2 0 1")
         target.on("HashKV", "hash: \(Self.hash([4, 6])) compact_revision: 5")
         let (outcome, alarms, steps) = try migrate()
         #expect(outcome.code == 0 && outcome.out.contains("starting again from a new snapshot"), "\(outcome)")
         #expect(alarms.prefix(2) == ["DEACTIVATE", "ACTIVATE"])
-        #expect(steps.prefix(7) == ["begin", "accounts", "records", "retain", "records", "records", "compact"])
+        #expect(
+            steps.prefix(8) == ["begin", "leases", "accounts", "records", "retain", "records", "records", "compact"])
     }
 
     @Test func aCompleteCopyNeedsNoSnapshotButEqualHashes() throws {

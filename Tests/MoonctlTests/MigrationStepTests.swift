@@ -64,7 +64,7 @@ import Testing
         let target = ImportTarget(try session().channel, source: 5)
         target.timeout = Self.timeout
         try await target.replace(accounts, keepsAuth: true)
-        #expect(try steps { "\($0.accounts.count) \($0.enablesAuth)" } == ["3 true", "1 true"])
+        #expect(try steps { "\($0.accounts.count) \($0.enablesAuth)" } == ["2 true", "1 true", "1 true"])
     }
 
     @Test func onlyTheFirstStepReplacesAndOnlyTheLastSwitchesAuthenticationOn() async throws {
@@ -84,9 +84,12 @@ import Testing
         let target = ImportTarget(try session().channel, source: 5)
         target.timeout = Self.timeout
         try await target.replace(accounts)
-        try await target.replace(leases: [])
+        try await target.replace(leases: [:])
         let found = try steps { "\($0.action) \($0.accounts.count) \($0.isFirst) \($0.enablesAuth)" }
-        #expect(found == ["accounts 3 true false", "accounts 1 false true", "leases 0 true false"])
+        #expect(
+            found == [
+                "accounts 2 true false", "accounts 1 false false", "accounts 1 false true", "leases 0 true false",
+            ])
     }
 
     @Test func stepsEndBetweenRevisionsUnlessOneIsTooLarge() {
@@ -121,8 +124,8 @@ import Testing
         let own = "memberID: \(0x6D6F_6F6E_7261_6674) alarm: CORRUPT"
         server.on("Alarm", "alarms { memberID: 1 alarm: CORRUPT }", "alarms { \(own) }")
         #expect(try await [source.rejectsWrites(), source.rejectsWrites()] == [false, true])
-        try await source.rejectWrites()
-        try await source.acceptWrites()
+        try await source.raise(alarm: 0x6D6F_6F6E_7261_6674)
+        try await source.clear(alarms: [0x6D6F_6F6E_7261_6674])
         #expect(
             server.calls() == ["Alarm", "Alarm", "Alarm action: ACTIVATE \(own)", "Alarm action: DEACTIVATE \(own)"])
     }
@@ -142,17 +145,12 @@ import Testing
         await #expect(throws: CallError.self) { try await source.isCompacted(2) }
     }
 
-    @Test func afterTheDeadlineKnownLeasesGetAllTheirTimeButNewOnesAreAskedFor() async throws {
+    @Test func afterTheDeadlineOnlyNewLeasesAreAskedFor() async throws {
         let source = try source()
-        let known: [Int64: moonctl.LeaseTime] = [1: .init(granted: 60, left: 5), 9: .init(granted: 60, left: 5)]
-        func leases() async throws -> [Int64: [UInt8]] {
-            let found = try await source.leases(known: known, deadline: .now - .seconds(1))
-            return Dictionary(uniqueKeysWithValues: found.map { ($0.key, $0.value.record($0.key).encoded) })
-        }
-        server.on("LeaseLeases", "leases { ID: 1 }", "leases { ID: 1 } leases { ID: 2 }")
-        server.on("LeaseTimeToLive", "ID: 2 grantedTTL: 30", "ID: 1 TTL: -1")
-        #expect(try await leases() == [1: [8, 1, 16, 60, 24, 60]])
-        #expect(try await leases() == [2: [8, 2, 16, 30, 24, 1]])
+        server.on("LeaseLeases", "leases { ID: 1 } leases { ID: 2 }")
+        server.on("LeaseTimeToLive", "ID: 2 grantedTTL: 30", "ID: 2 grantedTTL: 30", "ID: 1 grantedTTL: 90")
+        #expect(try await source.leases(known: [1: 60, 9: 60]) == [1: 60, 2: 30])
+        #expect(try await source.leases(known: [1: 60], deadline: .now + Self.timeout) == [1: 90, 2: 30])
     }
 
     /// The records that a watch from revision 5 on brings, as revision and stored bytes, and why it ends.

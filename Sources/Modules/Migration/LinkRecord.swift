@@ -14,9 +14,17 @@ extension Moonraftpb_LinkState {
 
     init(_ member: MemberHandle) { self.init(member.record(Self.recordName)) }
 
-    /// A record that came with a backup describes the link of another cluster, so it counts as none.
+    /// A record that came with a backup describes the link of another cluster, so it counts as none. Only an etcd that followed
+    /// stays in it, until the operator has replaced or abandoned that way back.
     init(_ record: NamedRecord) {
-        self = record.isRestored ? Self() : (try? Self(serializedBytes: record.value)) ?? Self()
+        self = (try? Self(serializedBytes: record.value)) ?? Self()
+        guard record.isRestored else { return }
+        guard direction == .toEtcd else {
+            self = Self()
+            return
+        }
+        run = 0
+        problem = "this cluster was restored from a backup, so etcd must start from a new snapshot to follow it"
     }
 
     func isAlive(now: Int64) -> Bool { direction != .none && now &- time <= Self.maxSilenceSeconds }
@@ -36,6 +44,8 @@ extension Moonraftpb_LinkState {
     /// The state that a heartbeat makes of this one; nil if this one stays.
     func successor(_ request: Moonraftpb_LinkRequest, now: Int64) -> Self? {
         guard request.hasState, request.takesOver || request.state.run == run else { return nil }
+        // A heartbeat that arrives after the last one must not revive a link that has ended.
+        guard request.takesOver || direction != .none else { return nil }
         var next = request.state
         next.time = now
         let hasNews =

@@ -29,7 +29,9 @@ struct LinkService: Sendable {
 
     private func store(_ wanted: Moonraftpb_LinkRequest, _ request: Request, attempt: Int) {
         let record = member.record(Moonraftpb_LinkState.recordName)
-        guard let next = Moonraftpb_LinkState(record).successor(wanted, now: secondsSince1970()) else {
+        let state = Moonraftpb_LinkState(record)
+        guard request.linkRun ?? state.run == state.run, let next = state.successor(wanted, now: secondsSince1970())
+        else {
             return respond(to: wanted, request)
         }
         let command = Command.record(replacing: record, with: next.encoded)
@@ -80,6 +82,12 @@ struct LinkService: Sendable {
         try request.checkRead(.link, UnsafeRawBufferPointer(start: nil, count: 0))
         return auth
     }
+}
+
+extension Request {
+    /// The run that the record of the link must have for this request to count. A request that has waited in a member that hung
+    /// therefore does nothing once the link has gone on without it.
+    var linkRun: UInt64? { call.metadata.string("moonraft-link-run").flatMap { UInt64($0) } }
 }
 
 extension Moonraftpb_ClusterAccounts {

@@ -60,7 +60,7 @@ package final class MigrationModule: Module {
 
     package var routes: [MethodRoute] {
         [
-            .unary(.importData, Self.importStep), .unary(.link, LinkService(member: member).serve),
+            .unary(.importData, importStep), .unary(.link, LinkService(member: member).serve),
             .unary(.migrationReport, ReportService(member: member, review: review).serve),
         ]
     }
@@ -72,15 +72,20 @@ package final class MigrationModule: Module {
 
     /// Plugins evaluate it like a snapshot: a user who may export all data may also import it. They do not see the
     /// data, because a cluster's policies apply to new writes.
-    private static func importStep(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
+    private func importStep(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let step = [UInt8](message)
         let decoded = try ImportStep(message)
         let action = decoded.action
         let source = decoded.source
-        request.admit(.snapshot, UnsafeRawBufferPointer(start: nil, count: 0)) { request, _ in
+        request.admit(.snapshot, UnsafeRawBufferPointer(start: nil, count: 0)) { [member] request, _ in
             request.trail?.describe(
                 "\(action)", [("source_cluster", .id(source)), ("bytes", .integer(Int64(step.count)))])
-            step.withUnsafeBytes { request.propose(.importData, $0) }
+            func propose() { step.withUnsafeBytes { request.propose(.importData, $0) } }
+            guard let run = request.linkRun else { return propose() }
+            request.whenReadable(serializable: false) {
+                guard Moonraftpb_LinkState(member).run == run else { throw RPCStatus(ApplyError.importTakenOver) }
+                propose()
+            }
         }
     }
 }

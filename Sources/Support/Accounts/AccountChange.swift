@@ -26,6 +26,7 @@ package enum AccountChange: Equatable {
         for (name, permissions) in roles.sorted(by: { $0.key < $1.key }) {
             let old = present.roles[name] ?? []
             if present.roles[name] == nil { granting.append(.addRole(name)) }
+            if old == permissions { continue }
             // A grant replaces the permission for the same keys.
             granting += permissions.filter { !old.contains($0) }.map { .grant($0, to: name) }
             revoking += old.filter { !permissions.contains(where: $0.hasSameKeys) }.map { .revoke($0, from: name) }

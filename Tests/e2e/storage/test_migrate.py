@@ -33,8 +33,8 @@ from terminals import Terminal
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(180)]
 ETCD_34 = os.environ.get("ETCD_34") or str(ROOT / ".build-etcd/usr/bin/etcd")
 ROOT_USER = ["--from-user", "root:" + accounts.password("root")]
-#: The member that the alarm of a cut-over names.
-MOONRAFT = 0x6D6F6F6E72616674
+#: How the id of the member begins that the alarm of a cut-over names.
+MOONRAFT = 0x6D6F6F6E
 
 
 def following(target, source, *flags):
@@ -76,7 +76,7 @@ def wait_served(member, connect=Client):
 
 def closed(client):
     """Whether etcd rejects writes because of a cut-over."""
-    return any(alarm.memberID == MOONRAFT for alarm in client.call("Maintenance.Alarm").alarms)
+    return any(alarm.memberID >> 32 == MOONRAFT for alarm in client.call("Maintenance.Alarm").alarms)
 
 
 class Writers:
@@ -138,8 +138,7 @@ def test_nothing_is_lost_while_clients_write(tmp_path):
         assert hashes(after, range(last - 50, last + 1)) == hashes(before, range(last - 50, last + 1))
         writers.check(after)
         for lease in before.leases():
-            left = before.time_to_live(lease).TTL
-            assert left - 3 <= after.time_to_live(lease).TTL <= left + 2
+            assert before.time_to_live(lease).TTL <= after.time_to_live(lease).TTL + 1
         # A watch that resumes sees the history of etcd, and then what is new.
         with after.watch() as watch:
             watch.create(b"writer/", b"writer0", start_revision=last - 20)

@@ -450,22 +450,11 @@ def test_a_restored_etcd_stops_it_and_the_copy_keeps_the_lost_writes(old, trial,
     assert run([moonctl_binary(), "--endpoints", trial.socket, "get", "--consistency=s", "lost"]).stdout == "lost\nwrite\n"
 
 
-def restore_with_raised_revision(server, snapshot):
-    """As `etcdutl snapshot restore --bump-revision`, which etcd 3.5.1 does not have yet."""
-    newer = ROOT / ".build-etcd-newest/usr/bin/etcdutl"
-    if not newer.exists():
-        run([ROOT / "scripts/debian-etcd.sh"], timeout=120)
-    server.terminate()
-    shutil.rmtree(server.data)
-    run([newer, "snapshot", "restore", snapshot, *flags_for(server), "--bump-revision", "1000", "--mark-compacted"])
-    return server.start()
-
-
 @pytest.mark.long
 def test_an_etcd_whose_revision_was_once_raised_has_equal_hashes_and_can_cut_over(tmp_path, old, trial):
     with old.client() as client:
         fill(client)
-    with restore_with_raised_revision(old, etcd_snapshots.save(old, tmp_path / "old.db")).client() as client:
+    with etcd_snapshots.restore_with_raised_revision(old, etcd_snapshots.save(old, tmp_path / "old.db")).client() as client:
         trial.start(old.address)
         revision = client.put(b"many/050", b"after the restore").header.revision
         trial.reaches(revision)
@@ -484,7 +473,7 @@ def test_a_restore_that_raises_the_revision_is_no_compaction_and_the_copy_keeps_
         snapshot = etcd_snapshots.save(old, tmp_path / "old.db")
         client.put(b"lost", b"write")
     trial.start(old.address).interrupt()
-    restore_with_raised_revision(old, snapshot)
+    etcd_snapshots.restore_with_raised_revision(old, snapshot)
     assert "revision was raised" in trial.spawn(old.address).fails()
     trial.spawn("127.0.0.1:%d" % free_port()).says("trying again")
     assert run([moonctl_binary(), "--endpoints", trial.socket, "get", "--consistency=s", "lost"]).stdout == "lost\nwrite\n"

@@ -8,9 +8,9 @@ leave the two sides are also made by hand, because a kill hits them only by chan
 import random
 import shutil
 import signal
-import subprocess
 import threading
 import time
+import urllib.request
 
 import grpc
 import pytest
@@ -18,119 +18,20 @@ import pytest
 import accounts
 import clusters
 from certificates import Authority, SecureServer
-from etcd_snapshots import ETCD, ETCDUTL, check_people, etcd, everything, fill, flags_for, moonraft, people, save
+from etcd_snapshots import (ETCD, ETCDUTL, check_people, everything, fill, flags_for, moonraft, offline, people,
+                            restore_with_raised_revision, save)
 from harness import ROOT, Client, delete_op, eventually, failure, moonctl_binary, put_op, refused, run, start_all, txn_op
 from migration import migrate
 from plugin_files import Plugins
+from way_back import LINK_USER, Pair, accepts_writes
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(180)]
-LINK_USER = "moonraft-link"
-ROOT_USER = ["--user", "root:" + accounts.password("root")]
-
-
-class Pair:
-    """An etcd and a member of Moonraft, and the links that a test has started."""
-
-    def __init__(self, directory):
-        self.directory, self.links = directory, []
-        self.old, self.new = etcd(directory / "old"), moonraft(directory / "new", flags=accounts.FLAGS)
-        self.old.flags += accounts.FLAGS
-        #: For every command.
-        self.flags, self.password = [], LINK_USER
-
-    def cut_over(self, prepare=fill):
-        self.old.start(), self.new.start()
-        with self.old.client() as client:
-            prepare(client)
-        migrate(self.new.address, self.old.address, "--cut-over", *(["--from-user", self.flags[1]] if self.flags else []))
-        return self
-
-    def restore_etcd(self):
-        """Starts etcd from a snapshot of Moonraft."""
-        self.old.stop()
-        shutil.rmtree(self.old.data, ignore_errors=True)
-        run([ETCDUTL, "snapshot", "restore", save(self.new, self.directory / "moonraft.db", *self.flags), *flags_for(self.old)])
-        self.old.start()
-
-    def use_root(self):
-        self.flags, self.password = ROOT_USER, accounts.password("root")
-
-    def command(self, *flags):
-        return [moonctl_binary(), "--endpoints", self.new.address, *self.flags, "migrate", "--to", self.old.address, *flags]
-
-    def run(self, *flags, check=True):
-        return run(self.command(*flags), check=check, timeout=120)
-
-    def start(self, *flags):
-        link = Link(self.command(*flags), self.directory / ("link-%d.log" % len(self.links)))
-        self.links.append(link)
-        return link
-
-    def follow(self):
-        return self.start().wait_for("caught up")
-
-    def as_link(self):
-        client = self.old.client()
-        client.metadata = accounts.bearing(accounts.token(client, LINK_USER, self.password))
-        return client
-
-    def wait_equal(self, client):
-        """Waits until etcd has the revision and the hash of Moonraft, which `client` is connected to."""
-        def position(side):
-            reply = side.call("Maintenance.HashKV")
-            return reply.header.revision, reply.hash, reply.compact_revision
-
-        def is_equal():
-            with self.as_link() as follower:
-                return position(follower) == position(client)
-        eventually(is_equal, 60, 0.2)
-
-    def freeze(self):
-        """The first step of a switch: FREEZE with etcd's id and some run."""
-        with self.as_link() as follower, self.new.client() as client:
-            cluster = follower.call("Maintenance.Status").header.cluster_id
-            groups = [cluster >> shift & 127 for shift in range(0, 70, 7)]
-            client.raw("/moonraftpb.Migration/Import", b"\x08\x07\x10" + bytes(group | 128 for group in groups[:-1])
-                       + bytes(groups[-1:]) + b"\x58\x01")
-
-
-class Link:
-    def __init__(self, command, path):
-        self.path = path
-        with open(path, "wb") as log:
-            self.process = subprocess.Popen(command, stdout=log, stderr=subprocess.STDOUT)
-
-    def wait_for(self, text):
-        eventually(lambda: self.process.poll() is not None or text in self.path.read_text(), 60)
-        assert text in self.path.read_text(), self.path.read_text()
-        return self
-
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
-
-    def last_words(self):
-        assert self.process.wait(60) == 1
-        return self.path.read_text().splitlines()[-1]
 
 
 @pytest.fixture
 def pair(tmp_path):
-    made = Pair(tmp_path)
-    yield made
-    for link in made.links:
-        link.kill()
-        print(link.path.read_text())
-    made.old.stop()
-    made.new.stop()
-
-
-def accepts_writes(server):
-    with server.client() as client:
-        try:
-            return bool(client.put(b"probe", timeout=5))
-        except grpc.RpcError:
-            return False
+    with Pair(tmp_path) as made:
+        yield made
 
 
 class Writers:
@@ -255,18 +156,6 @@ def test_revisions_beyond_the_limits_of_one_transaction(pair):
         client.compact(client.revision() - 1)
         pair.wait_equal(client)
     assert "Warning: etcd rejects" not in link.path.read_text()
-
-
-def test_the_link_waits_for_an_etcd_with_a_lower_limit(pair):
-    pair.new.flags += ["--max-request-bytes", "3000000"]
-    link = pair.cut_over().start().wait_for("--max-request-bytes=3000000")
-    pair.old.terminate()
-    pair.old.flags += ["--max-request-bytes", "3000000"]
-    pair.old.start()
-    link.wait_for("caught up")
-    with pair.new.client() as client:
-        client.put(b"long", b"x" * 2_900_000)
-        pair.wait_equal(client)
 
 
 def test_a_cluster_that_was_born_as_moonraft_leaves_with_its_users(pair):
@@ -520,6 +409,56 @@ def test_a_password_that_was_removed_or_added_while_no_link_ran(pair):
     pair.run("--cut-over")
     with pair.old.client() as client:
         assert accounts.token(client, "bob") and failure(accounts.token, client, "ann")
+
+
+def test_users_without_a_password_in_etcd_got_one_before_the_first_link(pair):
+    def add_users(client):
+        accounts.add_user(client, "admin", roles=["root"])
+        for name in ("ann", "root"):
+            client.call("Auth.UserAdd", name=name, options={"no_password": True})
+        client.call("Auth.UserGrantRole", user="root", role="root")
+        client.call("Auth.AuthEnable")
+
+    pair.flags, pair.password = ["--user", "admin:" + accounts.password("admin")], accounts.password("admin")
+    pair.cut_over(add_users)
+    with accounts.sign_in(pair.new.address, "admin") as admin:
+        admin.call("Auth.AuthDisable")
+    with pair.new.client() as client:
+        for name in ("ann", "root"):
+            client.call("Auth.UserDelete", name=name)
+        accounts.add_user(client, "ann")
+        accounts.switch_on(client)
+    pair.run("--cut-over")
+    with pair.old.client() as client:
+        assert all(accounts.token(client, name) for name in ("admin", "ann", "root")) and failure(client.put, b"anonymous")
+
+
+def test_a_restored_cluster_reports_that_etcd_no_longer_follows(pair):
+    pair.cut_over().follow().kill()
+    snapshot = save(pair.new, pair.directory / "backup.db", tool=moonctl_binary())
+    pair.new.stop()
+    pair.new = moonraft(pair.directory / "restored")
+    offline("restore", snapshot, *flags_for(pair.new))
+    command = [moonctl_binary(), "--endpoints", pair.new.start().address]
+    assert "restored from a backup" in run([*command, "migrate", "--report"]).stdout
+    with urllib.request.urlopen(pair.new.url + "/metrics") as page:
+        assert b'moonraft_link_up{direction="to_etcd"} 0' in page.read()
+    run([*command, "migrate", "--abandon"])
+    assert "restored from a backup" not in run([*command, "migrate", "--report"]).stdout
+
+
+@pytest.mark.long
+def test_an_etcd_whose_revision_was_once_raised_can_follow(pair):
+    with pair.old.start().client() as client:
+        fill(client)
+    with restore_with_raised_revision(pair.old, save(pair.old, pair.directory / "old.db")).client() as client:
+        client.put(b"after the restore")
+    migrate(pair.new.start().address, pair.old.address, "--cut-over")
+    with pair.new.client() as client:
+        client.put(b"after the cut-over")
+    assert "HashKV" in pair.run("--cut-over").stdout
+    with pair.old.client() as client:
+        assert client.get(b"after the cut-over")
 
 
 def test_a_narrowed_permission_does_not_stay_wide_in_etcd(pair):

@@ -14,6 +14,8 @@ package final class ClusterChannel: Sendable {
         /// If false, only a rejected token leads to another attempt.
         package var retries = true
         package var headers: [(name: String, value: String)] = []
+        /// Requests that follow the first one at once. They must be few, because no response is read until all are sent.
+        package var moreRequests: [ByteBuffer] = []
         /// Further requests of a stream that stays open.
         var laterRequests: AsyncChannel<ByteBuffer>?
 
@@ -168,7 +170,7 @@ package final class ClusterChannel: Sendable {
                 if let deadline, sentAt >= deadline { throw CallError.deadlineExceeded(.unsent) }
                 let warnings = try await open.call(
                     method, request, headers: headers, until: deadline, isLiftedByResponse: !options.limitsWholeStream,
-                    laterRequests: options.laterRequests
+                    moreRequests: options.moreRequests, laterRequests: options.laterRequests
                 ) {
                     try await receive($0)
                     if !hasResponse { pool.noteSuccess() }

@@ -146,7 +146,7 @@ package final class Connection: Sendable {
     func call(
         _ method: Method, _ request: ByteBuffer, headers: [(name: String, value: String)],
         until deadline: ContinuousClock.Instant?, isLiftedByResponse: Bool = false,
-        laterRequests: AsyncChannel<ByteBuffer>? = nil,
+        moreRequests: [ByteBuffer] = [], laterRequests: AsyncChannel<ByteBuffer>? = nil,
         receive: (ByteBuffer) async throws -> Void
     ) async throws -> [String] {
         let isAccepted = state.facts.withLock {
@@ -166,7 +166,7 @@ package final class Connection: Sendable {
         }
         return try await exchange(
             method, request, headers: headers, until: deadline, isLiftedByResponse: isLiftedByResponse,
-            laterRequests: laterRequests, receive: receive
+            moreRequests: moreRequests, laterRequests: laterRequests, receive: receive
         )
     }
 
@@ -174,7 +174,7 @@ package final class Connection: Sendable {
     private func exchange(
         _ method: Method, _ request: ByteBuffer, headers: [(name: String, value: String)],
         until deadline: ContinuousClock.Instant?, isLiftedByResponse: Bool = false,
-        laterRequests: AsyncChannel<ByteBuffer>? = nil,
+        moreRequests: [ByteBuffer] = [], laterRequests: AsyncChannel<ByteBuffer>? = nil,
         receive: (ByteBuffer) async throws -> Void
     ) async throws -> [String] {
         var metadata: Metadata = ["user-agent": .string(userAgent)]
@@ -202,9 +202,9 @@ package final class Connection: Sendable {
                 }
             }
             // If the server has ended the stream already, its status says more than the failed write.
-            try? await stream.outbound.write(contentsOf: [
-                .metadata(metadata), .message(.init(request.readableBytesView)),
-            ])
+            try? await stream.outbound.write(
+                contentsOf: [.metadata(metadata)]
+                    + ([request] + moreRequests).map { .message(.init($0.readableBytesView)) })
             if !method.staysOpen { await stream.outbound.finish() }
             stall?.cancel()
             let forwarding = laterRequests.map { requests in Task { await Self.forward(requests, to: stream.outbound) }

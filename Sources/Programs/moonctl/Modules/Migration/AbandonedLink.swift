@@ -15,7 +15,7 @@ struct AbandonedLink {
         }
         let earlier = try await LinkStatus.call(session.channel, .init()).state
         if earlier.direction != .none {
-            try await LinkStatus(session.channel, .none).send(takesOver: true)
+            try await LinkStatus(session.channel, .none).send(replacing: earlier.run)
         }
         switch earlier.direction {
         case .toEtcd:

@@ -27,9 +27,9 @@ final class CopyUpkeep {
     private var measuring: BackgroundJob<Void>?
 
     /// The leases that the copy has received from this instance.
-    private var leases: [Int64: LeaseTime] = [:]
+    private var leases: LeaseTTLs = [:]
     private var missingLeases: Set<Int64> = []
-    private var fetchedLeases: BackgroundJob<(leases: [Int64: LeaseTime], isAll: Bool)>?
+    private var fetchedLeases: BackgroundJob<(leases: LeaseTTLs, isAll: Bool)>?
     private var nextLeaseList = ContinuousClock.now
 
     init(
@@ -52,7 +52,7 @@ final class CopyUpkeep {
 
     /// Makes the copy complete with a snapshot.
     func load(_ progress: MigrationProgress) async throws {
-        let snapshot = try await SourceSnapshot.fetch(from, pace)
+        let snapshot = try await SourceSnapshot.fetch(from.channel, pace)
         let load = SnapshotLoad(snapshot: snapshot, summary: try snapshot.summary(), target: target, progress: progress)
         try await load.checkHistory()
         if load.isOvertaken {
@@ -107,7 +107,8 @@ final class CopyUpkeep {
     // MARK: Users and roles
 
     private func fetchAccounts() {
-        fetchedAccounts = BackgroundJob { [from, pace] in try await SourceSnapshot.fetch(from, pace).summary().accounts
+        fetchedAccounts = BackgroundJob { [from, pace] in
+            try await SourceSnapshot.fetch(from.channel, pace).summary().accounts
         }
     }
 
@@ -182,13 +183,11 @@ final class CopyUpkeep {
         missingLeases.formUnion(referred)
         if let (fetched, isAll) = try fetchedLeases?.value {
             fetchedLeases = nil
-            // Nobody tells the copy of renewals, so a restored lease gets its full TTL.
-            let records = fetched.map { LeaseTime(granted: $1.granted, left: $1.granted).record($0) }
             if isAll {
-                if leases.isEmpty || Set(fetched.keys) != Set(leases.keys) { try await target.replace(leases: records) }
+                if leases.isEmpty || Set(fetched.keys) != Set(leases.keys) { try await target.replace(leases: fetched) }
                 leases = fetched
             } else if !fetched.isEmpty {
-                try await target.add(leases: records)
+                try await target.add(leases: fetched)
                 leases.merge(fetched) { $1 }
             }
         }
@@ -199,8 +198,7 @@ final class CopyUpkeep {
         guard isAll || !missing.isEmpty else { return }
         fetchedLeases = BackgroundJob { [channel = from.channel, leases] in
             let source = EtcdSource(channel)
-            // With a deadline that has passed, it asks only for the TTLs that it does not know.
-            if isAll { return (try await source.leases(known: leases, deadline: .now), true) }
+            if isAll { return (try await source.leases(known: leases), true) }
             return (try await source.leases(withIDs: Array(missing)), false)
         }
     }

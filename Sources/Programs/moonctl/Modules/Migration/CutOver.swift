@@ -10,7 +10,7 @@ struct CutOver {
     private static let longest = Duration.seconds(5)
     /// How long a call may take meanwhile.
     static let callTimeout = Duration.seconds(2)
-    /// The time budget for querying the TTLs of leases.
+    /// The time budget for querying the TTLs of known leases again.
     private static let leaseTime = Duration.milliseconds(300)
 
     private let from: Session
@@ -18,6 +18,7 @@ struct CutOver {
     private let source: EtcdSource
     private let target: ImportTarget
     private let forward: () async throws -> Void
+    private let alarm = EtcdSource.newAlarm()
 
     /// - Parameter forward: sends the changes that have arrived.
     init(
@@ -33,8 +34,8 @@ struct CutOver {
 
     /// - Parameters:
     ///   - accounts: of the users and roles that the new cluster has.
-    ///   - known: recently read TTLs of the leases.
-    func run(_ accounts: SourceAccounts.Version, _ known: [Int64: LeaseTime]) async throws {
+    ///   - known: the TTLs that have been read, and that no key has referred to since.
+    func run(_ accounts: SourceAccounts.Version, _ known: () -> LeaseTTLs) async throws {
         let signals = HeldSignals()
         defer { signals.release() }
         let timeouts = (source.timeout, target.timeout)
@@ -46,7 +47,7 @@ struct CutOver {
         let leaseCount: Int
         do {
             // From here on etcd rejects every write, so none can be missed.
-            try await source.rejectWrites()
+            try await source.raise(alarm: alarm)
             (revision, leaseCount) = try await bringRest(accounts, known, until: begin + Self.longest)
         } catch {
             try await reopen(signals, after: error)
@@ -71,7 +72,7 @@ struct CutOver {
 
     /// - Returns: etcd's last revision, and the number of its leases.
     private func bringRest(
-        _ accounts: SourceAccounts.Version, _ known: [Int64: LeaseTime], until deadline: ContinuousClock.Instant
+        _ accounts: SourceAccounts.Version, _ known: () -> LeaseTTLs, until deadline: ContinuousClock.Instant
     ) async throws -> (Int64, Int) {
         let revision = try await source.place().revision
         while target.last.main < revision || !target.isComplete {
@@ -85,14 +86,14 @@ struct CutOver {
         var version = try await source.accountsVersion()
         // Then only a snapshot shows whether they changed.
         if version == nil {
-            let snapshot = try await SourceSnapshot.fetch(from, Pace(bytesPerSecond: nil))
+            let snapshot = try await SourceSnapshot.fetch(from.channel, Pace(bytesPerSecond: nil))
             version = try snapshot.summary().accounts.version
         }
         guard version == accounts else {
             throw SourceChanges.Ended(reason: "users or roles of etcd have just changed", isTemporary: true)
         }
-        let leases = try await source.leases(known: known, deadline: .now + Self.leaseTime)
-        try await target.replace(leases: leases.map { $1.record($0) })
+        let leases = try await source.leases(known: known(), deadline: .now + Self.leaseTime)
+        try await target.replace(leases: leases)
         return (revision, leases.count)
     }
 
@@ -115,7 +116,9 @@ struct CutOver {
 
     /// Lets etcd accept writes again.
     private func reopen(_ signals: HeldSignals, after cause: any Error) async throws {
-        let reason = await signals.insist(on: from) { () async throws(CallError) in try await source.acceptWrites() }
+        let reason = await signals.insist(on: from) { () async throws(CallError) in
+            try await source.clear(alarms: [alarm])
+        }
         guard let reason else { return }
         throw LinkStop(
             "the cut-over failed (\(cause)), and etcd may still reject writes (\(reason)): run `etcdctl alarm disarm`")

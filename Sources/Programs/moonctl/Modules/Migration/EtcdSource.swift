@@ -1,6 +1,5 @@
 import FoundationEssentials
 import Moonraft
-import MoonraftFormats
 import MoonraftKVCodec
 import MoonraftStateMachine
 import MoonraftWire
@@ -14,9 +13,11 @@ final class EtcdSource {
 
     /// How many calls are in flight at once when there is one for each lease.
     private static let callsAtOnce = 256
-    /// "moonraft" in ASCII. The alarm of a cut-over names this member, which no cluster has, so a later run can
-    /// distinguish it from an alarm about damaged data.
-    private static let alarmMember: UInt64 = 0x6D6F_6F6E_7261_6674
+    /// "moon" in ASCII. The alarms of a link name members that no cluster has and whose ids begin like this, so a later run can
+    /// distinguish them from an alarm about damaged data.
+    private static let alarmPrefix: UInt64 = 0x6D6F_6F6E
+    /// What etcd's gRPC server accepts beyond `--max-request-bytes`.
+    private static let messageOverheadBytes = 512 << 10
 
     init(_ client: ClusterChannel) { self.client = client }
 
@@ -114,13 +115,15 @@ final class EtcdSource {
         return Double(text[found.upperBound...].prefix { $0 != "\n" }).flatMap { UInt64(exactly: $0) }
     }
 
-    // MARK: Users and roles
-
-    /// Whether this etcd follows a Moonraft cluster. Only a user with role root may ask.
-    func isFollower() async throws(CallError) -> Bool {
-        let response: Etcdserverpb_AuthRoleListResponse = try await call(.roleList, Etcdserverpb_AuthRoleListRequest())
-        return response.roles.contains(FollowerFence.role)
+    /// Whether `--max-request-bytes` is above this. A read shows that, because it also limits the size of messages.
+    func acceptsRequests(above bytes: Int) async -> Bool {
+        var request = Etcdserverpb_RangeRequest()
+        request.key = Data(count: bytes + Self.messageOverheadBytes)
+        request.countOnly = true
+        return (try? await call(.range, request) as Etcdserverpb_RangeResponse) != nil
     }
+
+    // MARK: Users and roles
 
     /// Nil if etcd does not report it. Reads what was acknowledged before the call.
     func accountsVersion() async throws(CallError) -> SourceAccounts.Version? {
@@ -150,99 +153,68 @@ final class EtcdSource {
 
     // MARK: Writes
 
-    /// While this alarm is active, etcd rejects every write of every client.
-    func rejectWrites() async throws(CallError) { try await setAlarm(.activate) }
+    /// No alarm is raised twice, so a request to clear it does no harm however late it arrives.
+    static func newAlarm() -> UInt64 { alarmPrefix << 32 | UInt64(UInt32.random(in: 0 ... .max)) }
 
-    func acceptWrites() async throws(CallError) { try await setAlarm(.deactivate) }
+    /// While the alarm is active, etcd rejects every write of every client.
+    func raise(alarm: UInt64) async throws(CallError) { try await setAlarm(alarm, .activate) }
 
-    /// Whether the alarm of a cut-over is active.
-    func rejectsWrites() async throws(CallError) -> Bool {
-        let response: Etcdserverpb_AlarmResponse = try await call(.alarm, Etcdserverpb_AlarmRequest())
-        return response.alarms.contains { $0.memberID == Self.alarmMember }
+    func clear(alarms: [UInt64]) async throws(CallError) {
+        for alarm in alarms { try await setAlarm(alarm, .deactivate) }
     }
 
-    private func setAlarm(_ action: Etcdserverpb_AlarmRequest.AlarmAction) async throws(CallError) {
+    /// The active alarms that a link has raised.
+    func alarms() async throws(CallError) -> [UInt64] {
+        let response: Etcdserverpb_AlarmResponse = try await call(.alarm, Etcdserverpb_AlarmRequest())
+        return response.alarms.map(\.memberID).filter { $0 >> 32 == Self.alarmPrefix }
+    }
+
+    func rejectsWrites() async throws(CallError) -> Bool { try await !alarms().isEmpty }
+
+    private func setAlarm(_ alarm: UInt64, _ action: Etcdserverpb_AlarmRequest.AlarmAction) async throws(CallError) {
         var request = Etcdserverpb_AlarmRequest()
         request.action = action
-        request.memberID = Self.alarmMember
+        request.memberID = alarm
         request.alarm = .corrupt
         let _: Etcdserverpb_AlarmResponse = try await call(.alarm, request)
     }
 
     // MARK: Leases
 
-    /// The TTLs of all leases, by their id.
+    /// All leases.
     ///
-    /// etcd reports them one by one. After the deadline, the leases in `known` that have not been queried get their
-    /// full TTL, as after a change of etcd's leader.
-    func leases(
-        known: [Int64: LeaseTime] = [:], deadline: ContinuousClock.Instant? = nil
-    ) async throws -> [Int64: LeaseTime] {
+    /// etcd reports their TTLs one by one. Those in `known` are queried again only until the deadline, in case that an id has been
+    /// reused.
+    func leases(known: LeaseTTLs = [:], deadline: ContinuousClock.Instant = .now) async throws -> LeaseTTLs {
         let list: Etcdserverpb_LeaseLeasesResponse = try await call(.leaseLeases, Etcdserverpb_LeaseLeasesRequest())
-        return try await leases(withIDs: list.leases.map(\.id), known: known, deadline: deadline)
-    }
-
-    /// Leaves out those that no longer exist.
-    func leases(
-        withIDs ids: [Int64], known: [Int64: LeaseTime] = [:], deadline: ContinuousClock.Instant? = nil
-    ) async throws -> [Int64: LeaseTime] {
-        // New ones come first, then those that expire soon.
-        var rest = ids.sorted { known[$0]?.left ?? 0 < known[$1]?.left ?? 0 }[...]
-        var found: [Int64: LeaseTime] = [:]
-        while let next = rest.first {
-            if let deadline, .now > deadline, known[next] != nil {
-                for id in rest { found[id] = known[id].map { LeaseTime(granted: $0.granted, left: $0.granted) } }
-                break
-            }
-            let part = rest.prefix(Self.callsAtOnce)
-            rest = rest.dropFirst(part.count)
-            for response in try await times(of: part) where response.grantedTtl > 0 {
-                found[response.id] = LeaseTime(granted: response.grantedTtl, left: response.ttl)
-            }
+        let ids = list.leases.map(\.id)
+        var found = try await leases(withIDs: ids.filter { known[$0] == nil })
+        var rest = ids.filter { known[$0] != nil }[...]
+        while !rest.isEmpty, .now < deadline {
+            found.merge(try await leases(withIDs: Array(rest.prefix(Self.callsAtOnce)))) { $1 }
+            rest = rest.dropFirst(Self.callsAtOnce)
         }
+        for id in rest { found[id] = known[id] }
         return found
     }
 
-    private func call<Response: SwiftProtobuf.Message>(
+    /// Leaves out those that no longer exist.
+    func leases(withIDs ids: [Int64]) async throws -> LeaseTTLs {
+        let responses = try await ids.concurrentMap(maxCalls: Self.callsAtOnce) { [client, timeout] id in
+            try await client.call(
+                .leaseTimeToLive, Etcdserverpb_LeaseTimeToLiveRequest.with { $0.id = id }, timeout: timeout)
+                as Etcdserverpb_LeaseTimeToLiveResponse
+        }
+        return Dictionary(responses.filter { $0.grantedTtl > 0 }.map { ($0.id, $0.grantedTtl) }) { $1 }
+    }
+
+    func call<Response: SwiftProtobuf.Message>(
         _ method: Method, _ request: some SwiftProtobuf.Message
     ) async throws(CallError) -> Response {
         try Response(
             decoding: await client.call(method.adjusted(for: request), request.encoded(), .once(timeout)).response)
     }
-
-    private func times(of leases: ArraySlice<Int64>) async throws -> [Etcdserverpb_LeaseTimeToLiveResponse] {
-        try await withThrowingTaskGroup { group in
-            for id in leases {
-                group.addTask { [client, timeout] in
-                    try await client.call(
-                        .leaseTimeToLive, Etcdserverpb_LeaseTimeToLiveRequest.with { $0.id = id }, timeout: timeout)
-                        as Etcdserverpb_LeaseTimeToLiveResponse
-                }
-            }
-            return try await group.reduce(into: []) { $0.append($1) }
-        }
-    }
 }
 
-extension ClusterChannel.Options {
-    /// A migration repeats its calls itself, because it must first find out how far it has come.
-    static func once(_ timeout: Duration?) -> Self {
-        var options = Self(timeout: timeout)
-        options.retries = false
-        return options
-    }
-}
-
-/// In seconds.
-struct LeaseTime {
-    var granted, left: Int64
-
-    func record(_ id: Int64) -> Format_Lease {
-        .with {
-            $0.id = id
-            $0.ttl = granted
-            // A lease that has just expired is revoked by the new cluster.
-            $0.remainingTtl = max(1, left)
-        }
-    }
-}
+/// The TTLs with which leases were granted, in seconds, by their ids.
+typealias LeaseTTLs = [Int64: Int64]

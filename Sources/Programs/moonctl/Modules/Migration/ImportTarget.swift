@@ -38,11 +38,23 @@ final class ImportTarget {
     }
 
     /// Sends a step with its lists, which are encoded fields 3 to 5.
-    private func send(_ step: ImportStep, _ lists: [UInt8] = []) async throws(CallError) {
+    private func send(_ step: ImportStep, _ lists: [UInt8] = [], during linkRun: UInt64? = nil) async throws(CallError)
+    {
         var writer = ByteWriter(capacity: lists.count + 64)
         writer.raw(step.proto.encoded)
         writer.raw(lists)
-        let response = try await client.call(.importData, ByteBuffer(bytes: writer.bytes), .once(timeout)).response
+        let response: ByteBuffer
+        do {
+            response = try await client.call(
+                .importData, ByteBuffer(bytes: writer.bytes), .once(timeout).during(linkRun)
+            ).response
+        } catch {
+            guard error.isTooLarge else { throw error }
+            throw CallError(
+                .invalidArgument,
+                "etcd has a value or a role that is too large for the new cluster. Give its members a "
+                    + "limits.max-request-bytes of at least \(writer.count), and run the command again")
+        }
         guard let position = try? Format_ImportPosition(serializedBytes: Array(response.readableBytesView)) else {
             throw CallError(.internal, "the response to a step of the import is malformed")
         }
@@ -70,7 +82,9 @@ final class ImportTarget {
 
     /// Ends all writes of clients, and makes the cluster a read-only copy that continues from its own data. ``finish()``
     /// undoes it. Afterwards `last.main` is the cluster's revision.
-    func freeze() async throws(CallError) { try await send(step(.freeze)) }
+    ///
+    /// - Parameter linkRun: the step does nothing if it arrives after ``LinkStatus`` has left this run.
+    func freeze(during linkRun: UInt64) async throws(CallError) { try await send(step(.freeze), during: linkRun) }
 
     /// Changes nothing, and fails if another run has superseded this one.
     func confirm() async throws(CallError) { try await send(step(.leases)) }
@@ -121,12 +135,20 @@ final class ImportTarget {
     }
 
     /// Sends all leases, in place of those that were sent before.
-    func replace(leases: [Format_Lease]) async throws(CallError) {
-        try await send(step(.leases), \.leases, leases, replaces: true)
-    }
+    func replace(leases: LeaseTTLs) async throws(CallError) { try await send(leases, replaces: true) }
 
-    func add(leases: [Format_Lease]) async throws(CallError) {
-        try await send(step(.leases), \.leases, leases, replaces: false)
+    func add(leases: LeaseTTLs) async throws(CallError) { try await send(leases, replaces: false) }
+
+    /// Each lease gets its full TTL. etcd acknowledges renewals even while it rejects writes, so any remaining time that it has
+    /// reported may be too short by now.
+    private func send(_ leases: LeaseTTLs, replaces: Bool) async throws(CallError) {
+        let records = leases.map { id, ttl in
+            Format_Lease.with {
+                $0.id = id
+                $0.ttl = ttl
+            }
+        }
+        try await send(step(.leases), \.leases, records, replaces: replaces)
     }
 
     private func send<Item: SwiftProtobuf.Message>(
@@ -135,20 +157,23 @@ final class ImportTarget {
     ) async throws(CallError) {
         var step = first
         step.isFirst = replaces
-        var list = Format_ImportStep()
+        // An append through the key path would copy the whole list each time.
+        var list: [Item] = []
+        func encodedList() -> [UInt8] { Format_ImportStep.with { $0[keyPath: field] = list }.encoded }
         var bytes = 0
         for item in items {
-            if bytes >= Self.batchBytes {
-                try await send(step, list.encoded)
+            let size = item.encoded.count
+            if bytes > 0, bytes + size > Self.batchBytes {
+                try await send(step, encodedList())
                 step.isFirst = false
-                list = Format_ImportStep()
+                list = []
                 bytes = 0
             }
-            list[keyPath: field].append(item)
-            bytes += item.encoded.count
+            list.append(item)
+            bytes += size
         }
         finish(&step)
-        try await send(step, list.encoded)
+        try await send(step, encodedList())
     }
 
     /// Opens the cluster to its clients.

@@ -11,6 +11,8 @@ final class LinkStatus: Sendable {
     /// A link may write to etcd for this long after the cluster has confirmed it. The next one waits as long.
     static let term = Duration.seconds(3)
     private static let maxComparisons = 10
+    /// The runs of one process differ only in this many of their lowest bits.
+    private static let renewalBits = 16
 
     private struct Shared {
         var state = Moonraftpb_LinkState()
@@ -26,7 +28,7 @@ final class LinkStatus: Sendable {
     init(_ cluster: ClusterChannel, _ direction: Moonraftpb_LinkState.Direction) {
         self.cluster = cluster
         update {
-            $0.run = .random(in: 1 ... .max)
+            $0.run = .random(in: 1 ... .max >> Self.renewalBits) << Self.renewalBits
             $0.direction = direction
         }
     }
@@ -75,11 +77,23 @@ final class LinkStatus: Sendable {
             state.comparisonCount = earlier.comparisonCount
             state.restartCount = earlier.restartCount
         }
-        try await send(takesOver: true)
+        try await send(replacing: earlier.run)
         let heartbeat = Task {
-            while (try? await Task.sleep(for: Self.interval)) != nil { try? await send() }
+            while (try? await Task.sleep(for: Self.interval)) != nil { _ = try? await send() }
         }
         shared.withLock { $0.heartbeat = heartbeat }
+    }
+
+    /// Goes on under a new run, so that the cluster rejects the requests that name the present one.
+    ///
+    /// - Throws: also if another process has taken over.
+    func renew() async throws {
+        let stored = try await send()
+        try check()
+        update { $0.run += 1 }
+        guard try await send(replacing: stored) == state.run else {
+            throw Link.Wait("the state of the link has just changed")
+        }
     }
 
     /// - Throws: if another process has taken over.
@@ -112,22 +126,29 @@ final class LinkStatus: Sendable {
         guard let heartbeat = shared.withLock({ $0.heartbeat }) else { return }
         heartbeat.cancel()
         await heartbeat.value
-        try? await send()
+        _ = try? await send()
     }
 
     /// Sends the state now.
-    func send(takesOver: Bool = false) async throws(CallError) {
+    ///
+    /// - Parameter run: one to take over from.
+    /// - Returns: the run that the cluster has afterwards.
+    @discardableResult
+    func send(replacing run: UInt64? = nil) async throws(CallError) -> UInt64 {
         let now = ContinuousClock.now
         var request = Moonraftpb_LinkRequest()
         request.state = state
         request.state.lagSeconds = shared.withLock { $0.lag.seconds(at: now) }
-        request.takesOver = takesOver
-        let response = try await Self.call(cluster, request)
+        request.takesOver = run != nil
+        let options = ClusterChannel.Options(timeout: Self.term).during(run)
+        let response = try Moonraftpb_LinkResponse(
+            decoding: await cluster.call(.link, request.encoded(), options).response)
         shared.withLock { shared in
-            shared.isSuperseded = response.state.run != shared.state.run
+            shared.isSuperseded = response.state.run >> Self.renewalBits != shared.state.run >> Self.renewalBits
             shared.confirmedAt = max(shared.confirmedAt, now)
         }
         if request.state.direction == .toEtcd { note(moonraft: response.header.revision) }
+        return response.state.run
     }
 
     static func call(_ cluster: ClusterChannel, _ request: Moonraftpb_LinkRequest) async throws(CallError)

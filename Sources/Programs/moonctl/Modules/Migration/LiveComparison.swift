@@ -1,6 +1,5 @@
 import Moonraft
 import MoonraftWire
-import NIOPosix
 import Synchronization
 
 /// Compares the HashKV of etcd with that of its copy. Each side reads all of its records for that, so it is done rarely.
@@ -59,26 +58,13 @@ final class LiveComparison: Sendable {
             if theirs.hash != ours.hash {
                 // If the snapshot fails, the next attempt must not go on without a comparison.
                 pause(after: .now)
-                expected = try await hashOfKeys(theirs, at: revision)
+                expected = try await SnapshotHash.ofKeys(in: self.etcd.channel, pace, reported: theirs, at: revision)
                 pause(after: begin)
             }
             if let expected { try note(etcd: expected, copy: ours.hash, at: revision) }
             return compacted
         } catch let error as CallError where error.reason == .compacted || error.reason == .futureRevision {
             return nil
-        }
-    }
-
-    /// etcd's hash without the record that marks a raised revision, which no copy has. Only a snapshot shows that record.
-    ///
-    /// - Returns: nil if a compaction has come between.
-    private func hashOfKeys(_ theirs: Etcdserverpb_HashKVResponse, at revision: Int64) async throws -> UInt32? {
-        let snapshot = try await SourceSnapshot.fetch(etcd, pace)
-        return try await NIOThreadPool.singleton.runIfActive {
-            guard try snapshot.raisedRevision() != nil else { return theirs.hash }
-            let summary = try snapshot.summary()
-            guard summary.compactRevision == theirs.compactRevision else { return nil }
-            return try SnapshotHash.of(snapshot, summary, at: revision)
         }
     }
 

@@ -22,6 +22,7 @@ final class Migration {
     private let progress: MigrationProgress
     private let comparison: LiveComparison
     private var cutOverCount = 0
+    private var hasComparedLimits = false
     /// Runs once, when the copy has caught up for the first time.
     var caughtUp: (() -> Void)?
     /// Whether another process fills the cluster now.
@@ -44,6 +45,9 @@ final class Migration {
             try await attempt()
         } catch {
             let call = error as? CallError
+            if call?.reason == .importTakenOver, await isStillTheLink() {
+                throw Link.Wait("a request of an earlier attempt has arrived late")
+            }
             isSuperseded = (try? status.check()) == nil || [.importTakenOver, .notImporting].contains(call?.reason)
             guard let call, let endpoint = call.endpoint, from.endpoints.contains(endpoint),
                 call.code == .permissionDenied || call.message == ApplyError.userNameEmpty.message
@@ -53,6 +57,13 @@ final class Migration {
                     + "nobody else read a snapshot or a hash. Name one with --from-user, or with the certificate of --from-cert"
             )
         }
+    }
+
+    /// Another process takes over the import, and directly afterwards the link.
+    private func isStillTheLink() async -> Bool {
+        try? await Task.sleep(for: LinkStatus.interval)
+        _ = try? await status.send()
+        return (try? status.check()) != nil
     }
 
     private func attempt() async throws {
@@ -67,6 +78,7 @@ final class Migration {
                 "the cut-over has failed \(cutOverCount) times, and etcd accepts writes. Remove the cause, and run the "
                     + "command again; it continues with the data that has arrived")
         }
+        try await compareLimits(source)
         let revision = try await currentRevision(source, target)
         let upkeep = CopyUpkeep(from, target, status, comparison, options)
         var changes: SourceChanges
@@ -116,9 +128,12 @@ final class Migration {
             return false
         }
         // From here on nothing that an earlier run has sent can open the new cluster.
-        guard try await source.rejectsWrites() else { return true }
+        let alarms = try await source.alarms()
+        guard !alarms.isEmpty else { return true }
         if options.cutsOver || !target.isReadable {
-            try await source.acceptWrites()
+            // Otherwise they might be those of a later run.
+            try await target.confirm()
+            try await source.clear(alarms: alarms)
             progress.announce("an earlier run was interrupted in its cut-over; etcd accepts writes again")
         } else {
             progress.warn(
@@ -126,6 +141,16 @@ final class Migration {
                     + "`etcdctl alarm disarm`")
         }
         return true
+    }
+
+    private func compareLimits(_ source: EtcdSource) async throws {
+        if hasComparedLimits { return }
+        let limit = Int(clamping: try await LinkStatus.call(to.channel, .init()).maxRequestBytes)
+        hasComparedLimits = true
+        guard limit > 0, await source.acceptsRequests(above: limit) else { return }
+        progress.warn(
+            "etcd accepts larger requests than the new cluster, whose limit is \(limit) bytes. A larger value would end the link, "
+                + "so set limits.max-request-bytes on the new members to etcd's --max-request-bytes")
     }
 
     private func currentRevision(_ source: EtcdSource, _ target: ImportTarget) async throws -> Int64 {
@@ -154,7 +179,13 @@ final class Migration {
         }
         var nextLook = ContinuousClock.now
         var earlierRevision = Int64.max
-        var leases: [Int64: LeaseTime]?
+        var leases: LeaseTTLs?
+        /// The id of a lease that a key refers to may have been reused with another TTL.
+        func takeReferredLeases() -> Set<Int64> {
+            let referred = changes.takeLeases()
+            for id in referred { leases?[id] = nil }
+            return referred
+        }
         while true {
             try Task.checkCancellation()
             try await forward(timeout: .milliseconds(50))
@@ -164,19 +195,21 @@ final class Migration {
             let revision = try await currentRevision(source, target)
             defer { earlierRevision = revision }
             progress.report(target.last.main)
-            try await upkeep.look(at: revision, newLeases: changes.takeLeases())
+            try await upkeep.look(at: revision, newLeases: takeReferredLeases())
             guard target.last.main >= min(revision - Self.maxMissingRevisions, earlierRevision), upkeep.hasAccounts
             else { continue }
             await reportLevel(upkeep)
             guard options.cutsOver else { continue }
-            guard let leases else {
-                // This can take seconds if there are many. Changes that arrive meanwhile come first.
-                leases = try await source.leases()
-                continue
-            }
+            // The first time, this can take seconds if there are many. Changes that arrive meanwhile come first.
+            let isFirst = leases == nil
+            leases = try await source.leases(known: leases ?? [:])
+            if isFirst { continue }
             cutOverCount += 1
             let cutOver = CutOver(from: from, to: to, source, target) { try await forward(timeout: .milliseconds(1)) }
-            try await cutOver.run(upkeep.accounts, leases)
+            try await cutOver.run(upkeep.accounts) {
+                _ = takeReferredLeases()
+                return leases ?? [:]
+            }
             status.note(etcd: status.state.moonraftRevision)
             return await status.end()
         }
@@ -187,7 +220,7 @@ final class Migration {
         progress.reachLevel()
         guard !options.cutsOver else { return }
         await upkeep.finishMeasuring()
-        try? await status.send()
+        _ = try? await status.send()
         guard let caughtUp else {
             return progress.announce("following every change. To switch over, run the same command with --cut-over")
         }

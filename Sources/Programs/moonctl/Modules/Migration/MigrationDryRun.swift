@@ -57,7 +57,7 @@ struct MigrationDryRun {
         guard let quota = try await ImportTarget(target, source: 0).quota(),
             UInt64(clamping: try await EtcdSource(source).status().dbSize) > quota / Self.maxGrowth
         else { return nil }
-        return try await SourceSnapshot.fetch(from, pace).importSize().shortage(ofQuota: quota)
+        return try await SourceSnapshot.fetch(source, pace).importSize().shortage(ofQuota: quota)
     }
 
     private func stateOfTarget(for cluster: UInt64) async throws(CallError) -> (text: String, isAccepted: Bool) {

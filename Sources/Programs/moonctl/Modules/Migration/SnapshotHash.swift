@@ -1,6 +1,9 @@
 import CMoonraftSupport
+import Moonraft
 import MoonraftDisk
 import MoonraftKVCodec
+import MoonraftWire
+import NIOPosix
 
 /// The HashKV of a cluster that has exactly the records of a snapshot.
 ///
@@ -29,6 +32,21 @@ struct SnapshotHash {
             changed[key] = revision.main << 1 | (revision.isTombstone ? 1 : 0)
         }
         hasLiveKeys = changed.values.contains { $0 & 1 == 0 }
+    }
+
+    /// etcd's hash without the record that marks a raised revision, which Moonraft never has. Only a snapshot shows that record.
+    ///
+    /// - Returns: nil if a compaction has come between.
+    static func ofKeys(in etcd: ClusterChannel, _ pace: Pace, reported: Etcdserverpb_HashKVResponse, at revision: Int64)
+        async throws -> UInt32?
+    {
+        let snapshot = try await SourceSnapshot.fetch(etcd, pace)
+        return try await NIOThreadPool.singleton.runIfActive {
+            guard try snapshot.raisedRevision() != nil else { return reported.hash }
+            let summary = try snapshot.summary()
+            guard summary.compactRevision == reported.compactRevision else { return nil }
+            return try of(snapshot, summary, at: revision)
+        }
     }
 
     /// The hash at an earlier revision; nil if the snapshot has none for it.

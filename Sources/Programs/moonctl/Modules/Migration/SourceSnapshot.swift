@@ -24,16 +24,16 @@ final class SourceSnapshot: ByteSource, Sendable {
     deinit { close(descriptor) }
 
     /// - Throws: `unavailable` if the connection ends, `dataLoss` if the bytes are not those that etcd sent.
-    static func fetch(_ session: Session, _ pace: Pace) async throws -> SourceSnapshot {
+    static func fetch(_ channel: ClusterChannel, _ pace: Pace) async throws -> SourceSnapshot {
         let descriptor = try temporaryFile()
         var received = ReceivedBytes(descriptor, pace)
         let bar = ProgressBar("Reading from etcd")
         defer { bar.erase() }
         let probe = StallProbe()
-        let probing = Task { if pace.isLimited { await probe.run(session.channel) } }
+        let probing = Task { if pace.isLimited { await probe.run(channel) } }
         defer { probing.cancel() }
         do {
-            try await session.channel.stream(.snapshot, Etcdserverpb_SnapshotRequest(), .once(nil)) {
+            try await channel.stream(.snapshot, Etcdserverpb_SnapshotRequest(), .once(nil)) {
                 try await received.take(response: $0, hurries: probe.isStalled)
                 bar.move(to: received.byteCount)
             }

@@ -11,7 +11,6 @@ struct FollowerComparison {
     /// A Moonraft that has come back empty, or from a backup, looks the same, and etcd then has the only copy.
     static let caution = "But if Moonraft has lost data, keep etcd: stop Moonraft, and run this with --cut-over --force"
 
-    private static let pageKeys: Int64 = 500
     /// How far back the search for the first difference begins.
     private static let maxSearchedRevisions: Int64 = 10_000
     /// Each side reads all its records for a hash.
@@ -30,41 +29,63 @@ struct FollowerComparison {
             guard max(theirs.compactRevision, 0) == max(ours.compactRevision, 0), ours.compactRevision < revision else {
                 return nil
             }
+            guard theirs.hash != ours.hash, ours.compactRevision > 0 else { return (theirs.hash, ours.hash) }
             // Without a key, etcd also hashes compacted records that it has not removed yet.
-            if theirs.hash != ours.hash, ours.compactRevision > 0, try await page(of: etcd, at: revision).count == 0 {
-                return nil
-            }
-            return (theirs.hash, ours.hash)
+            if try await keyCount(of: etcd, at: revision) == 0 { return nil }
+            let hash = try await SnapshotHash.ofKeys(
+                in: etcd, Pace(bytesPerSecond: nil), reported: theirs, at: revision)
+            return hash.map { ($0, ours.hash) }
         } catch let error as CallError where error.reason == .compacted {
             return nil
         }
     }
 
     /// Compares the number of keys, and the keys themselves with their values, revisions and leases.
-    func hasEqualKeys(at revision: Int64, maxPages: Int = .max) async throws -> Bool {
-        var key = Data([0])
-        for _ in 0..<maxPages {
-            let theirs = try await page(of: etcd, at: revision, from: key)
-            let ours = try await page(of: moonraft, at: revision, from: key)
-            guard theirs.kvs == ours.kvs, theirs.count == ours.count else { return false }
-            guard ours.more, let last = ours.kvs.last else { break }
-            key = last.key + [0]
+    ///
+    /// - Parameter limit: how many keys to compare; 0 for all.
+    func hasEqualKeys(at revision: Int64, limit: Int64 = 0) async throws -> Bool {
+        struct Difference: Error {}
+        guard try await keyCount(of: etcd, at: revision) == keyCount(of: moonraft, at: revision) else { return false }
+        var all = Self.allKeys(at: revision)
+        all.limit = limit
+        var options = ClusterChannel.Options(timeout: Self.timeout)
+        options.limitsWholeStream = false
+        do {
+            // No range of etcd has a limit in bytes. Moonraft's chunks have one, so etcd is asked for the keys of each chunk.
+            try await moonraft.stream(.rangeStream, all, options) { message in
+                let ours = try Etcdserverpb_RangeStreamResponse(decoding: message).rangeResponse.kvs
+                guard let first = ours.first, let last = ours.last else { return }
+                var same = Self.allKeys(at: revision)
+                same.key = first.key
+                same.rangeEnd = last.key + [0]
+                same.limit = Int64(ours.count)
+                guard try await read(same, from: etcd).kvs == ours else { throw Difference() }
+            }
+            return true
+        } catch is Difference {
+            return false
         }
-        return true
     }
 
-    private func page(of cluster: ClusterChannel, at revision: Int64, from key: Data = Data([0]))
-        async throws(CallError)
-        -> Etcdserverpb_RangeResponse
-    {
-        let request = Etcdserverpb_RangeRequest.with {
-            $0.key = key
+    private func keyCount(of cluster: ClusterChannel, at revision: Int64) async throws(CallError) -> Int64 {
+        var request = Self.allKeys(at: revision)
+        request.countOnly = true
+        return try await read(request, from: cluster).count
+    }
+
+    private static func allKeys(at revision: Int64) -> Etcdserverpb_RangeRequest {
+        .with {
+            $0.key = Data([0])
             $0.rangeEnd = Data([0])
             $0.revision = revision
-            $0.limit = Self.pageKeys
             $0.serializable = true
         }
-        return try await cluster.call(.range, request, timeout: Self.timeout)
+    }
+
+    private func read(_ request: Etcdserverpb_RangeRequest, from cluster: ClusterChannel) async throws(CallError)
+        -> Etcdserverpb_RangeResponse
+    {
+        try await cluster.call(.range, request, timeout: Self.timeout)
     }
 
     // MARK: The cause
@@ -99,7 +120,11 @@ struct FollowerComparison {
         guard event.type == .delete else {
             return "a client has written the key \(key) to it, at revision \(changes.revision)"
         }
-        let lease = try await page(of: etcd, at: changes.revision - 1, from: event.kv.key).kvs.first?.lease ?? 0
+        let before = Etcdserverpb_RangeRequest.with {
+            $0.key = event.kv.key
+            $0.revision = changes.revision - 1
+        }
+        let lease = try await read(before, from: etcd).kvs.first?.lease ?? 0
         guard lease != 0 else { return "a client has deleted the key \(key) in it, at revision \(changes.revision)" }
         return
             "the lease \(String(lease, radix: 16)) has expired there while no link renewed it, or a client has deleted its key "

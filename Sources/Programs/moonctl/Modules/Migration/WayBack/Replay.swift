@@ -7,32 +7,40 @@ import SwiftProtobuf
 
 /// Writes Moonraft's revisions to etcd, each under its own number.
 final class Replay {
-    /// A request that is larger than this may exceed etcd's default limit.
-    private static let largeBytes = 1 << 20
-    /// Beyond this, the limit of operations is not examined.
+    /// Beyond this, the limit of operations is not examined, and a revision counts as large.
     private static let maxProbedOps = 4096
-    /// The bytes of a request that are not its value.
-    private static let overheadBytes: Int64 = 1024
-    /// So few deletes are sent one by one, without asking etcd whether they form a range.
-    private static let minRangeKeys = 16
-    private static let timeout = Duration.seconds(10)
+    /// The bytes of a request that are not its value, with the compare and the pin.
+    private static let overheadBytes = 1024
+    /// What the link can add to a put, such as the lease that a client has left out.
+    private static let operationOverheadBytes = 16
 
     private let etcd: ClusterChannel
+    let writer: FollowerWriter
     private let leases: FollowerLeases
+    private var pin: HistoryPin
     private var maxOps = 128
+    /// A revision with more is worth the calls that make its request smaller.
+    private var largeBytes = 0
     /// etcd has everything up to this revision, and nothing else.
     private(set) var revision: Int64
 
-    init(_ etcd: ClusterChannel, at revision: Int64, _ leases: FollowerLeases) {
+    /// - Parameter etcd: for reading.
+    init(_ etcd: ClusterChannel, _ writer: FollowerWriter, _ leases: FollowerLeases) async throws {
         self.etcd = etcd
-        self.revision = revision
+        self.writer = writer
         self.leases = leases
+        revision = try await EtcdSource(etcd).place().revision
+        pin = try await .oldest(in: etcd)
     }
 
     /// etcd does not report its limits, so requests that change nothing try them.
     ///
-    /// - Returns: a warning, if there is one.
-    func checkLimits(against moonraft: Moonraftpb_LinkResponse) async throws -> String? {
+    /// - Returns: warnings.
+    func checkLimits(against moonraft: Moonraftpb_LinkResponse) async throws -> [String] {
+        try await [checkOperations(against: moonraft), checkBytes(against: moonraft)].compactMap { $0 }
+    }
+
+    private func checkOperations(against moonraft: Moonraftpb_LinkResponse) async throws -> String? {
         maxOps = Self.maxProbedOps
         let read = Etcdserverpb_RequestOp.with { $0.requestRange.key = Data([0]) }
         while maxOps > 2, try await !accepts(Array(repeating: read, count: maxOps)) { maxOps /= 2 }
@@ -40,26 +48,37 @@ final class Replay {
             throw Link.Wait(
                 "etcd allows too few operations in a transaction. Restart it with --max-txn-ops=\(moonraft.maxTxnOps)")
         }
-        let put = Etcdserverpb_RequestOp.with {
-            $0.requestPut.key = Data([0])
-            $0.requestPut.value = Data(count: Int(clamping: max(0, moonraft.maxRequestBytes - Self.overheadBytes)))
-        }
-        guard try await accepts([put]) else {
-            throw Link.Wait(
-                "etcd rejects requests that Moonraft accepts. Restart it with --max-request-bytes=\(moonraft.maxRequestBytes)"
-            )
-        }
         if moonraft.maxTxnOps <= maxOps || moonraft.maxTxnOps > Self.maxProbedOps * 2 { return nil }
         if try await accepts(Array(repeating: read, count: Int(moonraft.maxTxnOps))) { return nil }
         return
             "etcd can follow, but it would reject your clients' transactions of \(moonraft.maxTxnOps) operations (--max-txn-ops)"
     }
 
+    private func checkBytes(against moonraft: Moonraftpb_LinkResponse) async throws -> String? {
+        func acceptsPut(_ bytes: Int) async throws -> Bool {
+            var put = Etcdserverpb_RequestOp()
+            put.requestPut.key = Data([0])
+            put.requestPut.value = Data(count: max(0, bytes))
+            return try await accepts([put])
+        }
+        let limit = Int(clamping: moonraft.maxRequestBytes)
+        largeBytes = limit / 4
+        let largest = limit + Self.overheadBytes + Self.operationOverheadBytes * Int(clamping: moonraft.maxTxnOps)
+        if try await acceptsPut(largest) { return nil }
+        let flag = "--max-request-bytes=\(largest + Self.overheadBytes)"
+        guard try await acceptsPut(limit - Self.overheadBytes) else {
+            throw Link.Wait("etcd rejects requests that Moonraft accepts. Restart it with \(flag)")
+        }
+        return
+            "etcd needs \(flag) to follow every request. One that comes within a few kB of Moonraft's limit of \(limit) bytes "
+            + "would stall the link until etcd has that flag"
+    }
+
     /// Sends operations in the branch that is not taken.
     private func accepts(_ operations: [Etcdserverpb_RequestOp]) async throws(CallError) -> Bool {
         do throws(CallError) {
             let _: Etcdserverpb_TxnResponse = try await etcd.call(
-                .txn, Etcdserverpb_TxnRequest.with { $0.failure = operations }, timeout: Self.timeout)
+                .txn, Etcdserverpb_TxnRequest.with { $0.failure = operations }, timeout: FollowerWriter.timeout)
             return true
         } catch {
             if error.code == .invalidArgument || error.reason == .messageTooLarge { return false }
@@ -67,20 +86,25 @@ final class Replay {
         }
     }
 
-    /// - Parameter mayWrite: called before each round; it throws if this process must not write any more.
-    func send(_ revisions: [RevisionChanges], mayWrite: () async throws -> Void) async throws {
+    func compact(to revision: Int64) async throws {
+        guard revision > pin.revision else { return }
+        let _: Etcdserverpb_CompactionResponse = try await writer.write(
+            .compact, Etcdserverpb_CompactionRequest.with { $0.revision = revision })
+        pin.revision = revision
+    }
+
+    func send(_ revisions: [RevisionChanges]) async throws {
         var pending = revisions[...]
         var hasLeases = false
-        var reused: [Int64: Int64] = [:]
+        var reused: LeaseTTLs = [:]
         while let first = pending.first {
-            try await mayWrite()
-            if !hasLeases { reused = try await leases.grant(neededBy: pending) }
+            if !hasLeases { reused = try await leases.grant(neededBy: pending, by: writer) }
             hasLeases = true
             // A reused id can get its new TTL only just before its first key, so such a put begins a round.
-            reused = try await leases.replace(reused, usedBy: first)
+            reused = try await leases.replace(reused, usedBy: first, by: writer)
             let later = pending.dropFirst().prefix(ReplayRound.maxRevisions)
                 .prefix { $0.events.allSatisfy { reused[$0.kv.lease] == nil } }
-            if let round = ReplayRound(pending.prefix(1 + later.count), maxOps: maxOps) {
+            if let round = ReplayRound(pending.prefix(1 + later.count), pin, maxOps: maxOps) {
                 try await send(round)
             } else if try await revokeLease(deleting: first) {
                 hasLeases = false
@@ -92,19 +116,14 @@ final class Replay {
     }
 
     private func send(_ round: ReplayRound) async throws {
-        let request = try round.request.encoded()
         let responses: [Etcdserverpb_TxnResponse]
         do {
-            responses = try await round.revisions.concurrentMap { [etcd] _ in
-                try Etcdserverpb_TxnResponse(decoding: await etcd.call(.txn, request, .once(Self.timeout)).response)
+            responses = try await round.revisions.concurrentMap { [writer] _ in
+                try await writer.write(.txn, round.request)
             }
         } catch let error as CallError where error.kind == .rejected && !error.isTransient {
             // The link waits, because it must go on renewing the leases while the operator changes etcd.
-            let isTooLarge = error.reason == .messageTooLarge || error.code == .invalidArgument
-            let advice =
-                isTooLarge && request.readableBytes > Self.largeBytes
-                ? ". Restart etcd with --max-request-bytes=\(request.readableBytes * 2)" : ""
-            throw Link.Wait("etcd rejects revision \(round.revisions.lowerBound): \(error.clientText)\(advice)")
+            throw Link.Wait("etcd rejects revision \(round.revisions.lowerBound): \(error.clientText)")
         }
         guard responses.allSatisfy(round.isRight) else { throw Link.Wait.unexpectedRevision(after: revision) }
         revision = round.revisions.upperBound
@@ -113,19 +132,34 @@ final class Replay {
     // MARK: Revisions that cannot be sent as single operations
 
     private func fits(_ changes: RevisionChanges) -> Bool {
-        changes.events.count <= ReplayRound.capacity(maxOps) && changes.byteCount <= Self.largeBytes
+        changes.events.count <= min(Self.maxProbedOps, ReplayRound.capacity(maxOps)) && changes.byteCount <= largeBytes
+    }
+
+    /// Omits the values that etcd already has from its next revision, if that is large. A client can put many large values with a
+    /// small request, by means of `ignore_value`.
+    func omitKnownValues(_ changes: inout RevisionChanges) async throws {
+        guard changes.byteCount > largeBytes else { return }
+        for index in changes.events.indices {
+            let new = changes.events[index].kv
+            guard new.version > 1, !new.value.isEmpty else { continue }
+            if try await stored(new.key)?.value == new.value { changes.events[index].omitValue() }
+        }
+    }
+
+    private func stored(_ key: Data) async throws(CallError) -> Mvccpb_KeyValue? {
+        let found: Etcdserverpb_RangeResponse = try await etcd.call(
+            .range, Etcdserverpb_RangeRequest.with { $0.key = key })
+        return found.kvs.first
     }
 
     /// - Returns: false unless the revision deletes exactly the keys of one lease.
     private func revokeLease(deleting changes: RevisionChanges) async throws -> Bool {
         guard !fits(changes), changes.events.allSatisfy({ $0.type == .delete }) else { return false }
         let keys = changes.events.map(\.kv.key)
-        let first: Etcdserverpb_RangeResponse = try await etcd.call(
-            .range, Etcdserverpb_RangeRequest.with { $0.key = keys[0] })
-        guard let lease = first.kvs.first?.lease, lease != 0,
+        guard let lease = try await stored(keys[0])?.lease, lease != 0,
             try await leases.keys(of: lease).sorted(by: { $0.lexicographicallyPrecedes($1) }) == keys
         else { return false }
-        guard try await leases.revoke(lease) == changes.revision else {
+        guard try await leases.revoke(lease, by: writer) == changes.revision else {
             throw Link.Wait.unexpectedRevision(after: revision)
         }
         revision = changes.revision
@@ -133,8 +167,10 @@ final class Replay {
     }
 
     private func round(of changes: RevisionChanges) async throws -> ReplayRound {
+        var changes = changes
+        try await omitKnownValues(&changes)
         let operations = fits(changes) && !changes.repeatsKey ? changes.operations : try await operations(for: changes)
-        guard let round = ReplayRound(changes, as: operations, maxOps: maxOps) else {
+        guard let round = ReplayRound(changes, as: operations, pin, maxOps: maxOps) else {
             throw Link.Wait(
                 "revision \(changes.revision) needs \(operations.count) operations. Restart etcd with "
                     + "--max-txn-ops=\(Self.maxProbedOps)")
@@ -175,20 +211,42 @@ final class Replay {
     private func mergingDeletes(_ events: ArraySlice<Mvccpb_Event>, around puts: some Collection<Data>) async throws
         -> [Etcdserverpb_RequestOp]
     {
-        guard events.count >= Self.minRangeKeys, let first = events.first?.kv.key, let last = events.last?.kv.key else {
-            return events.map(\.operation)
+        var operations: [Etcdserverpb_RequestOp] = []
+        var rest = events
+        while let first = rest.first {
+            // The longest range from here on. The steps double until one is too long, and then they halve.
+            var operation = first.operation
+            var length = 1
+            var step = 1
+            var isGrowing = true
+            while step > 0 {
+                if length + step <= rest.count,
+                    let range = try await range(deleting: rest.prefix(length + step), around: puts)
+                {
+                    operation = .with { $0.requestDeleteRange = range }
+                    length += step
+                } else {
+                    isGrowing = false
+                }
+                step = isGrowing ? step * 2 : step / 2
+            }
+            operations.append(operation)
+            rest = rest.dropFirst(length)
         }
-        if Self.areAscendingDeletes(events),
+        return operations
+    }
+
+    /// Nil unless one range causes exactly these events.
+    private func range(deleting events: ArraySlice<Mvccpb_Event>, around puts: some Collection<Data>) async throws
+        -> Etcdserverpb_DeleteRangeRequest?
+    {
+        guard let first = events.first?.kv.key, let last = events.last?.kv.key, Self.areAscendingDeletes(events),
             puts.allSatisfy({ $0.lexicographicallyPrecedes(first) || last.lexicographicallyPrecedes($0) })
-        {
-            var range = Etcdserverpb_DeleteRangeRequest()
-            range.key = first
-            range.rangeEnd = last + [0]
-            if try await count(range) == events.count { return [.with { $0.requestDeleteRange = range }] }
-        }
-        let middle = events.startIndex + events.count / 2
-        return try await mergingDeletes(events[..<middle], around: puts)
-            + mergingDeletes(events[middle...], around: puts)
+        else { return nil }
+        var range = Etcdserverpb_DeleteRangeRequest()
+        range.key = first
+        range.rangeEnd = last + [0]
+        return try await count(range) == events.count ? range : nil
     }
 
     private static func areAscendingDeletes(_ events: ArraySlice<Mvccpb_Event>) -> Bool {
@@ -203,7 +261,7 @@ final class Replay {
             $0.rangeEnd = range.rangeEnd
             $0.countOnly = true
         }
-        let found: Etcdserverpb_RangeResponse = try await etcd.call(.range, request, timeout: Self.timeout)
+        let found: Etcdserverpb_RangeResponse = try await etcd.call(.range, request, timeout: FollowerWriter.timeout)
         return Int(found.count)
     }
 }
@@ -212,24 +270,5 @@ extension Link.Wait {
     /// The next attempt compares both sides, and finds out who has written.
     static func unexpectedRevision(after revision: Int64) -> Self {
         Self("etcd has a change after revision \(revision) that this link has not sent")
-    }
-}
-
-extension Sequence where Element: Sendable {
-    /// Calls `body` for up to 32 elements at a time. The results are in no particular order.
-    @discardableResult
-    func concurrentMap<Result: Sendable>(_ body: @escaping @Sendable (Element) async throws -> Result) async throws
-        -> [Result]
-    {
-        // With more, the renewal of a short lease can wait behind them until it times out.
-        let maxCalls = 32
-        return try await withThrowingTaskGroup(of: Result.self) { group in
-            var results: [Result] = []
-            for (index, element) in enumerated() {
-                if index >= maxCalls, let result = try await group.next() { results.append(result) }
-                group.addTask { try await body(element) }
-            }
-            return try await group.reduce(into: results) { $0.append($1) }
-        }
     }
 }

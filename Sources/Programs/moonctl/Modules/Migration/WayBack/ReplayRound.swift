@@ -8,11 +8,15 @@ import MoonraftWire
 ///
 ///     if revision 7 is missing { write 7 } else if revision 8 is missing { write 8 } else if …
 ///
-/// In whatever order the copies arrive, each writes the next revision. One that arrives twice or late writes nothing.
+/// In whatever order the copies arrive, each writes the next revision. ``FollowerWriter`` keeps out those that arrive late.
 struct ReplayRound {
     /// etcd logs every copy, so these two bound the extra load.
     static let maxRevisions = 16
     static let maxBytes = 16 << 10
+    /// How many levels of transactions the operations of one revision can have.
+    private static let depths = 2...4
+    /// A longer key could make a request too large if a compare repeated it.
+    private static let maxComparedKeyBytes = 256
 
     let revisions: ClosedRange<Int64>
     let request: Etcdserverpb_TxnRequest
@@ -20,53 +24,67 @@ struct ReplayRound {
     /// Takes as many of the first revisions as fit; nil if the first one needs a round of its own.
     ///
     /// - Parameter maxOps: etcd's `--max-txn-ops`. A nested transaction gets what its parents leave of it.
-    init?(_ pending: ArraySlice<RevisionChanges>, maxOps: Int) {
+    init?(_ pending: ArraySlice<RevisionChanges>, _ pin: HistoryPin, maxOps: Int) {
         var taken: [RevisionChanges] = []
         var ops = 0
         var bytes = 0
         /// A put is missing while its key is older, which would be true again after a delete of that key.
         var markers: Set<Data> = []
         for changes in pending.prefix(Self.maxRevisions) {
-            ops += max(changes.events.count, changes.isMissing.count)
+            ops += max(changes.events.count + 1, changes.isMissing.count)
             bytes += changes.byteCount
             let deletesMarker = changes.events.contains { $0.type == .delete && markers.contains($0.kv.key) }
-            guard ops <= maxOps, bytes <= Self.maxBytes, !deletesMarker, !changes.repeatsKey else { break }
+            guard ops < maxOps, bytes <= Self.maxBytes, !deletesMarker, !changes.repeatsKey else { break }
             taken.append(changes)
             if changes.events[0].type == .put { markers.insert(changes.events[0].kv.key) }
         }
         guard let first = taken.first, let last = taken.last else { return nil }
         revisions = first.revision...last.revision
-        request = taken.dropLast().reversed().reduce(last.transaction(last.operations)) { later, changes in
-            var request = changes.transaction(changes.operations)
+        request = taken.dropLast().reversed().reduce(last.transaction(last.operations, pin)) { later, changes in
+            var request = changes.transaction(changes.operations, pin)
             request.failure = [.with { $0.requestTxn = later }]
             return request
         }
     }
 
     /// A round of one revision, whose changes are nested if they exceed `maxOps`. Nil if they exceed ``capacity(_:)``.
-    init?(_ changes: RevisionChanges, as operations: [Etcdserverpb_RequestOp], maxOps: Int) {
+    init?(_ changes: RevisionChanges, as operations: [Etcdserverpb_RequestOp], _ pin: HistoryPin, maxOps: Int) {
+        // The pin takes an operation on each of two levels.
+        let isFlat = operations.count + 2 <= maxOps && !changes.repeatsKey
+        let nested = Self.depths.lazy.compactMap { Self.nest(operations, depth: $0, width: (maxOps - 1) / $0) }
+        guard let top = isFlat ? operations : nested.first(where: { _ in true }) else { return nil }
+        var request = changes.transaction(top, pin)
+        // It has no other copy, so the compare only keeps it from hiding the write of a stranger.
+        if changes.events[0].kv.key.count > Self.maxComparedKeyBytes { request.compare = [] }
+        self.request = request
         revisions = changes.revision...changes.revision
-        guard operations.count > maxOps || changes.repeatsKey else {
-            request = changes.transaction(operations)
-            return
-        }
+    }
+
+    /// Nil if a transaction would have more than `width` operations.
+    private static func nest(_ operations: [Etcdserverpb_RequestOp], depth: Int, width: Int)
+        -> [Etcdserverpb_RequestOp]?
+    {
+        guard depth > 1 else { return operations.count <= width ? operations : nil }
         var children: [[Etcdserverpb_RequestOp]] = [[]]
         var puts: Set<Data> = []
         for operation in operations {
             // etcd accepts the delete of a key that was put only in a later child.
-            if children.last?.count == maxOps / 2 || puts.contains(operation.requestDeleteRange.key) {
+            if children.last?.count == width || puts.contains(operation.requestDeleteRange.key) {
                 children.append([])
                 puts = []
             }
             children[children.count - 1].append(operation)
             if case .requestPut(let put) = operation.request { puts.insert(put.key) }
         }
-        guard children.count <= maxOps / 2 else { return nil }
-        request = changes.transaction(children.map { child in .with { $0.requestTxn.success = child } })
+        return nest(children.map { child in .with { $0.requestTxn.success = child } }, depth: depth - 1, width: width)
     }
 
     /// How many changes one revision can have.
-    static func capacity(_ maxOps: Int) -> Int { max(maxOps, (maxOps / 2) * (maxOps / 2)) }
+    static func capacity(_ maxOps: Int) -> Int {
+        depths.reduce(maxOps - 2) { most, depth in
+            max(most, repeatElement((maxOps - 1) / depth, count: depth).reduce(1, *))
+        }
+    }
 
     /// Whether the copy with this response has written one of the revisions, and under the right number.
     func isRight(_ response: Etcdserverpb_TxnResponse) -> Bool {
@@ -107,15 +125,23 @@ extension RevisionChanges {
         return events[0].type == .put ? [isOlder] : [isOlder, exists]
     }
 
-    fileprivate func transaction(_ operations: [Etcdserverpb_RequestOp]) -> Etcdserverpb_TxnRequest {
+    fileprivate func transaction(_ operations: [Etcdserverpb_RequestOp], _ pin: HistoryPin) -> Etcdserverpb_TxnRequest {
         .with {
             $0.compare = isMissing
-            $0.success = operations
+            $0.success = [pin.read] + operations
         }
     }
 }
 
 extension Mvccpb_Event {
+    /// Whether this put has kept the value that its key had, and so can do without it. The link asks no watch for `prevKv`.
+    var keepsValue: Bool { hasPrevKv }
+
+    mutating func omitValue() {
+        kv.value = Data()
+        prevKv = .init()
+    }
+
     /// The operation that causes this event.
     var operation: Etcdserverpb_RequestOp {
         guard type == .put else { return .with { $0.requestDeleteRange.key = kv.key } }
@@ -123,6 +149,7 @@ extension Mvccpb_Event {
             $0.requestPut = .with {
                 $0.key = kv.key
                 $0.value = kv.value
+                $0.ignoreValue = keepsValue
                 $0.lease = kv.lease
             }
         }

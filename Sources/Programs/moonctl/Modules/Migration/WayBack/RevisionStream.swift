@@ -10,7 +10,7 @@ struct RevisionChanges: Equatable {
 
 /// The history of a cluster, as whole revisions without a gap.
 final class RevisionStream {
-    /// A call returns when it has read this much, and a whole revision.
+    /// A call returns when it has read this much, even in the middle of a revision.
     private static let maxBytes = 4 << 20
 
     private let responses = MessageQueue()
@@ -39,7 +39,7 @@ final class RevisionStream {
 
     deinit { stream.cancel() }
 
-    /// The revisions that have arrived, about `maxCount` at most. Empty if none arrives within `timeout`.
+    /// The revisions that have arrived, about `maxCount` at most. Empty if none arrives within `timeout`, or if the next one is large.
     func next(maxCount: Int, timeout: Duration) async throws -> [RevisionChanges] {
         var patience = timeout
         var bytes = 0
@@ -48,13 +48,21 @@ final class RevisionStream {
             try take(response)
             isInsideRevision = response.fragment
             bytes += message.readableBytes
+            if bytes >= Self.maxBytes { break }
             guard !isInsideRevision, !received.isEmpty else { continue }
-            if received.count >= maxCount || bytes >= Self.maxBytes { break }
+            if received.count >= maxCount { break }
             patience = .zero
         }
         let whole = Array(received.dropLast(isInsideRevision ? 1 : 0))
         received.removeFirst(whole.count)
         return whole
+    }
+
+    /// Lets `shrink` reduce what has arrived of the next revision. A small request can make a revision of any size.
+    func shrinkNext(_ shrink: (inout RevisionChanges) async throws -> Void) async rethrows {
+        guard var next = received.popLast() else { return }
+        try await shrink(&next)
+        received.append(next)
     }
 
     private func take(_ response: Etcdserverpb_WatchResponse) throws {

@@ -45,14 +45,20 @@ final class SwitchBack {
 
     // MARK: A planned switch
 
-    /// - Parameter sendRest: makes etcd equal to Moonraft before a deadline.
-    func run(sendRest: (ContinuousClock.Instant) async throws -> Moonraftpb_LinkResponse) async throws {
+    /// - Parameters:
+    ///   - prepare: does all that is possible before the pause, and returns etcd's leader if it has found it.
+    ///   - sendRest: makes etcd equal to Moonraft before a deadline.
+    func run(
+        prepare: () async throws -> ClusterChannel?,
+        sendRest: (ContinuousClock.Instant) async throws -> Moonraftpb_LinkResponse
+    ) async throws {
         guard attemptCount < Self.maxAttempts else {
             throw LinkStop(
                 "the switch has failed \(attemptCount) times, and Moonraft accepts writes. Remove the cause, and run the command again"
             )
         }
         attemptCount += 1
+        let leader = try await prepare()
         let target = ImportTarget(session.channel, source: status.state.etcdCluster)
         target.timeout = CutOver.callTimeout
         try await status.confirm()
@@ -61,7 +67,7 @@ final class SwitchBack {
         let begin = ContinuousClock.now
         let cluster: Moonraftpb_LinkResponse
         do {
-            try await target.freeze()
+            try await target.freeze(during: status.state.run)
             cluster = try await sendRest(begin + Self.maxPause)
         } catch {
             if let reason = await signals.insist(on: session, { try await reopen(target) }) {
@@ -72,8 +78,10 @@ final class SwitchBack {
             throw error
         }
         try await decide(target, signals)
-        try await open(signals)
-        let took = (ContinuousClock.now - begin).wholeMilliseconds
+        let opening = try await open(signals, leader: leader)
+        let took = (opening.time - begin).wholeMilliseconds
+        // Only with the same compaction do the two sides keep the same hash.
+        if opening.compacted > 0 { try? await target.compact(to: opening.compacted) }
         try await finish(signals, isForced: false)
         session.line(
             "done: etcd accepts writes, from revision \(cluster.header.revision + 1) on. Writes stopped for \(took) ms")
@@ -100,9 +108,9 @@ final class SwitchBack {
 
     /// Undoes the freeze of `target`. It needs no response from etcd, whose failure is the usual reason to be here.
     private func reopen(_ target: ImportTarget) async throws {
-        // This process may have been stopped for so long that another one has opened etcd.
-        try await status.send()
-        try status.check()
+        // This process may have been stopped for so long that another one has opened etcd. And a freeze that has failed may
+        // still be on its way.
+        try await status.renew()
         do throws(CallError) {
             try await target.finish()
         } catch {
@@ -111,15 +119,27 @@ final class SwitchBack {
         }
     }
 
-    private func open(_ signals: HeldSignals) async throws {
+    /// - Parameter leader: other members forward each renewal of a lease to it, which takes several times as long.
+    /// - Returns: since when etcd's clients can write, and up to which revision it is compacted.
+    @discardableResult
+    private func open(_ signals: HeldSignals, leader: ClusterChannel? = nil) async throws -> (
+        time: ContinuousClock.Instant, compacted: Int64
+    ) {
+        var leader = leader
+        var compacted: Int64?
+        var time = ContinuousClock.now
         try await insist(signals) {
-            let etcd = EtcdSource(fence.administrator)
-            if try await etcd.rejectsWrites() { try await etcd.acceptWrites() }
+            let etcd = fence.administrator
+            let source = EtcdSource(etcd)
+            try await fence.dismissWriters()
+            try await source.clear(alarms: source.alarms())
+            if compacted == nil { compacted = try await HistoryPin.oldest(in: etcd).release(in: etcd) }
             // A client counts on its lease for a full TTL after its last renewal, which Moonraft has acknowledged. This comes
             // first, so that no lock gets a second holder if the process dies as soon as etcd is open.
-            try await FollowerLeases(in: fence.administrator, of: session.channel).requireRenewals()
-            try await fence.open()
+            try await FollowerLeases(in: leader.take() ?? etcd, of: session.channel).requireRenewals()
+            time = try await fence.open()
         }
+        return (time, compacted ?? 0)
     }
 
     private func finish(_ signals: HeldSignals, isForced: Bool) async throws {
@@ -173,7 +193,7 @@ final class SwitchBack {
         case (.closed, isFrozen: true):
             guard mayReopen else { return true }
             try await status.confirm()
-            try await target.freeze()
+            try await target.freeze(during: status.state.run)
             guard try await fence.state() == .closed else { throw unfinished("another moonctl is opening etcd") }
             try await reopen(target)
             session.line("an earlier switch was interrupted; Moonraft accepts writes again")

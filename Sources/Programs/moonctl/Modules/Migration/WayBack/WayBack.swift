@@ -20,6 +20,10 @@ final class WayBack {
     private static let hashInterval = Duration.seconds(60)
     /// A switch begins when all revisions that had arrived took less than this to write. The rest will take about as long.
     private static let maxLagForSwitch = Duration.milliseconds(700)
+    /// How long the link tries to come that close again, after it has prepared the switch.
+    private static let maxCatchUpTime = Duration.seconds(30)
+    /// So many keys are compared before the link changes anything in etcd.
+    private static let sampledKeys: Int64 = 500
 
     private let link: Link
     private let status: LinkStatus
@@ -28,6 +32,7 @@ final class WayBack {
     private let switchBack: SwitchBack
     private var renewals: Task<Void, Never>?
     private var hasTakenOver = false
+    private var warnings: [String] = []
     /// The version of Moonraft's users and roles that etcd has.
     private var accounts = Moonraftpb_ClusterAccounts.unknown
     private var compacted: Int64 = 0
@@ -44,7 +49,7 @@ final class WayBack {
     init(_ link: Link, _ status: LinkStatus, password: String?, goal: SwitchBack.Goal) {
         self.link = link
         self.status = status
-        fence = FollowerFence(link.etcd, password: password)
+        fence = FollowerFence(link.etcd, status, password: password)
         leases = FollowerLeases(in: fence.channel, of: link.moonraft.channel)
         switchBack = SwitchBack(link, status, fence, leases, goal: goal)
     }
@@ -55,9 +60,17 @@ final class WayBack {
     func run() async throws {
         do {
             try await attempt()
-        } catch let error as CallError where [.compacted, .futureRevision, .noSpace].contains(error.reason) {
+        } catch let error as CallError where isRepairable(error) {
             throw Link.Wait(link.failure(error).message ?? error.message)
         }
+    }
+
+    private func isRepairable(_ error: CallError) -> Bool {
+        if [.compacted, .futureRevision, .noSpace].contains(error.reason) { return true }
+        // Somebody has deleted the writer's user, or an alarm has arrived late.
+        let isShutOut =
+            [.unauthenticated, .permissionDenied].contains(error.publicCode(isWrite: false)) || error.code == .dataLoss
+        return isShutOut && error.endpoint.map(link.etcd.endpoints.contains) == true
     }
 
     private func attempt() async throws {
@@ -86,7 +99,7 @@ final class WayBack {
         if place.revision > cluster.header.revision {
             throw await comparison.difference(at: place.revision, compacted: cluster.compactRevision)
         }
-        if place.revision != compared, try await !comparison.hasEqualKeys(at: place.revision, maxPages: 1) {
+        if place.revision != compared, try await !comparison.hasEqualKeys(at: place.revision, limit: Self.sampledKeys) {
             throw await comparison.difference(at: place.revision, compacted: cluster.compactRevision)
         }
         try await status.begin(etcdCluster: place.cluster)
@@ -97,11 +110,13 @@ final class WayBack {
             // The other process may have changed either side until now.
             return try await attempt()
         }
-        try await close(etcd)
-        let replay = Replay(fence.channel, at: try await EtcdSource(fence.channel).place().revision, leases)
+        let writer = try await close(etcd)
+        let replay = try await Replay(fence.channel, writer, leases)
         try await check(replay, withLeases: true)
         if replay.revision != compared { try await compare(at: replay.revision, .start) }
-        if let warning = try await replay.checkLimits(against: cluster) { link.moonraft.warn("Warning: \(warning)") }
+        let found = try await replay.checkLimits(against: cluster)
+        for warning in found where !warnings.contains(warning) { link.moonraft.warn("Warning: \(warning)") }
+        warnings = found
         try await follow(replay)
     }
 
@@ -118,12 +133,14 @@ final class WayBack {
     }
 
     /// Replaces the alarm of the cut-over by the fence.
-    private func close(_ etcd: EtcdSource) async throws {
-        let hasAlarm = try await etcd.rejectsWrites()
-        if hasAlarm { try await requireLiveLeases() }
+    private func close(_ etcd: EtcdSource) async throws -> FollowerWriter {
+        let alarms = try await etcd.alarms()
+        if !alarms.isEmpty { try await requireLiveLeases() }
         accounts = .unknown
-        try await takeAccounts(of: ask(), prepare: renewLeases)
-        if hasAlarm { try await EtcdSource(fence.channel).acceptWrites() }
+        let writer = try await take(ask().accounts, prepare: renewLeases)
+        // They were active while this process had the link, so they are not those of a later cut-over.
+        try await EtcdSource(fence.channel).clear(alarms: alarms)
+        return writer
     }
 
     /// The alarm keeps etcd from revoking the leases that have expired since the cut-over. Without it, their keys would go at once.
@@ -136,30 +153,37 @@ final class WayBack {
     }
 
     /// - Returns: false unless the endpoints name the leader and another voter.
-    private func moveLeaderOfEtcd() async throws(CallError) -> Bool {
-        var leader: ClusterChannel?
-        var request = Etcdserverpb_MoveLeaderRequest()
-        for member in link.etcd.endpoints.map(fence.administrator.channel(to:)) {
-            guard let status = try? await EtcdSource(member).status(), !status.isLearner else { continue }
-            if status.header.memberID == status.leader {
-                leader = member
-            } else {
-                request.targetID = status.header.memberID
-            }
+    private func moveLeaderOfEtcd() async throws -> Bool {
+        let voters = try await voters()
+        guard let leader = voters.first(where: \.isLeader), let other = voters.first(where: { !$0.isLeader }) else {
+            return false
         }
-        guard let leader, request.targetID != 0 else { return false }
-        let _: Etcdserverpb_MoveLeaderResponse = try await leader.call(.moveLeader, request)
+        let _: Etcdserverpb_MoveLeaderResponse = try await leader.channel.call(
+            .moveLeader, Etcdserverpb_MoveLeaderRequest.with { $0.targetID = other.id })
         return true
     }
 
-    private func takeAccounts(of cluster: Moonraftpb_LinkResponse, prepare: () async throws -> Void = {}) async throws {
-        guard cluster.hasAccounts else { return }
+    /// Those among etcd's endpoints that respond.
+    private func voters() async throws -> [(channel: ClusterChannel, id: UInt64, isLeader: Bool)] {
+        try await link.etcd.endpoints.map(fence.administrator.channel(to:)).concurrentMap { channel in
+            let member = EtcdSource(channel)
+            member.timeout = CutOver.callTimeout
+            guard let status = try? await member.status(), !status.isLearner else { return nil }
+            return (channel, status.header.memberID, status.header.memberID == status.leader)
+        }.compactMap { $0 }
+    }
+
+    @discardableResult
+    private func take(_ new: Moonraftpb_ClusterAccounts, prepare: () async throws -> Void = {}) async throws
+        -> FollowerWriter
+    {
         try await status.confirm()
-        try await fence.close(holding: cluster.accounts, prepare: prepare)
+        let writer = try await fence.close(holding: new, prepare: prepare)
         accounts = .with {
-            $0.revision = cluster.accounts.revision
-            $0.isEnabled = cluster.accounts.isEnabled
+            $0.revision = new.revision
+            $0.isEnabled = new.isEnabled
         }
+        return writer
     }
 
     // MARK: Following
@@ -179,7 +203,11 @@ final class WayBack {
                 link.moonraft.line("caught up: etcd follows, and rejects its own clients")
             }
             if isLevel, switchBack.goal != .follow {
-                return try await switchBack.run { deadline in try await sendRest(changes, replay, until: deadline) }
+                return try await switchBack.run {
+                    try await prepareSwitch(changes, replay)
+                } sendRest: { deadline in
+                    try await sendRest(changes, replay, until: deadline)
+                }
             }
             guard ContinuousClock.now >= nextCheck else { continue }
             goal = try await check(replay, withLeases: checkCount.isMultiple(of: Self.checksPerLeaseList)).header
@@ -197,7 +225,8 @@ final class WayBack {
         try status.check()
         let revisions = try await changes.next(maxCount: Self.maxBatchRevisions, timeout: timeout)
         let began = ContinuousClock.now
-        try await replay.send(revisions, mayWrite: status.confirm)
+        try await replay.send(revisions)
+        try await changes.shrinkNext(replay.omitKnownValues)
         status.note(etcd: replay.revision)
         return revisions.count < Self.maxBatchRevisions && ContinuousClock.now - began < Self.maxLagForSwitch
     }
@@ -213,13 +242,13 @@ final class WayBack {
             throw Link.Wait.unexpectedRevision(after: replay.revision)
         }
         let cluster = try await ask(withLeases: withLeases)
-        try await takeAccounts(of: cluster)
+        if cluster.hasAccounts { try await take(cluster.accounts) }
         if cluster.compactRevision > compacted, cluster.compactRevision <= replay.revision {
-            try await compact(to: cluster.compactRevision)
+            try await replay.compact(to: cluster.compactRevision)
+            compacted = cluster.compactRevision
         }
         guard withLeases else { return cluster }
-        try await status.confirm()
-        try await leases.match(cluster.ttls)
+        try await leases.match(cluster.ttls, by: replay.writer)
         let member = try await etcd.status()
         status.update { state in
             state.etcdVersion = member.version
@@ -227,16 +256,6 @@ final class WayBack {
             state.etcdDatabaseBytesInUse = member.dbSizeInUse
         }
         return cluster
-    }
-
-    private func compact(to revision: Int64) async throws(CallError) {
-        do throws(CallError) {
-            let _: Etcdserverpb_CompactionResponse = try await fence.channel.call(
-                .compact, Etcdserverpb_CompactionRequest.with { $0.revision = revision })
-        } catch {
-            if error.reason != .compacted { throw error }
-        }
-        compacted = revision
     }
 
     private enum Occasion {
@@ -265,6 +284,23 @@ final class WayBack {
         if occasion == .start { compared = revision }
         hashTime = .now - began
         nextHash = .now + max(Self.hashInterval, hashTime * 100)
+    }
+
+    // MARK: The switch
+
+    /// Leaves as little as possible for the time in which writes wait.
+    ///
+    /// - Returns: etcd's leader, if it is among the endpoints.
+    private func prepareSwitch(_ changes: RevisionStream, _ replay: Replay) async throws -> ClusterChannel? {
+        let leader = try await voters().first(where: \.isLeader)?.channel
+        try await check(replay, withLeases: true)
+        try await fence.prepareToOpen()
+        let goal = try await ask().header.revision
+        let deadline = ContinuousClock.now + Self.maxCatchUpTime
+        while try await !forward(changes, replay, timeout: .milliseconds(10)) || replay.revision < goal {
+            if ContinuousClock.now > deadline { throw Link.Wait("etcd has fallen behind before the switch") }
+        }
+        return leader
     }
 
     /// Brings etcd to the last state of a Moonraft that rejects writes.
