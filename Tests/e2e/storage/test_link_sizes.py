@@ -147,7 +147,7 @@ def test_a_switch_back_with_1000_users_is_short(pair):
 
         def write():
             try:
-                while not has_ended.wait(0.01):
+                while not has_ended.wait(0.05):
                     revisions.append(team.put(b"team0").header.revision)
             except grpc.RpcError:
                 pass

@@ -347,7 +347,7 @@ final class FollowerFence {
             do {
                 // All these responses consist of a header.
                 let _: Etcdserverpb_AuthEnableResponse =
-                    if let writer { try await writer.call(method, request) } else {
+                    if let writer { try await writer.call(method, request.encoded()) } else {
                         try await administrator.call(method, request)
                     }
             } catch let error as CallError {

@@ -162,7 +162,7 @@ final class FollowerLeases: Sendable {
         var response: Etcdserverpb_LeaseRevokeResponse?
         do {
             response =
-                try await writer.write(.leaseRevoke, Etcdserverpb_LeaseRevokeRequest.with { $0.id = id })
+                try await writer.write(.leaseRevoke, Etcdserverpb_LeaseRevokeRequest.with { $0.id = id }.encoded())
                 as Etcdserverpb_LeaseRevokeResponse
         } catch let error as CallError {
             if error.reason != .notFound { throw error }
@@ -177,7 +177,7 @@ final class FollowerLeases: Sendable {
             $0.ttl = ttl
         }
         do {
-            let _: Etcdserverpb_LeaseGrantResponse = try await writer.write(.leaseGrant, request)
+            let _: Etcdserverpb_LeaseGrantResponse = try await writer.write(.leaseGrant, request.encoded())
             known.withLock { $0[id] = Self.renewed(ttl) }
         } catch let error as CallError where error.reason == .alreadyExists {
             // etcd checks no user when it applies a grant, so a late one succeeds. The next attempt learns its TTL.

@@ -1,5 +1,6 @@
 import Moonraft
 import MoonraftWire
+import NIOCore
 import SwiftProtobuf
 import Synchronization
 
@@ -25,7 +26,7 @@ final class FollowerWriter: Sendable {
     }
 
     /// Changes keys, leases or the history.
-    func write<Response: SwiftProtobuf.Message>(_ method: Method, _ request: some SwiftProtobuf.Message) async throws
+    func write<Response: SwiftProtobuf.Message>(_ method: Method, _ request: ByteBuffer) async throws
         -> Response
     {
         try await clearAlarm()
@@ -33,18 +34,17 @@ final class FollowerWriter: Sendable {
     }
 
     /// Changes users or roles, which works during an alarm too.
-    func call<Response: SwiftProtobuf.Message>(_ method: Method, _ request: some SwiftProtobuf.Message) async throws
+    func call<Response: SwiftProtobuf.Message>(_ method: Method, _ request: ByteBuffer) async throws
         -> Response
     {
-        let bytes = try request.encoded()
         try await status.confirm()
         do throws(CallError) {
-            return try Response(decoding: await channel.call(method, bytes, .once(Self.timeout)).response)
+            return try Response(decoding: await channel.call(method, request, .once(Self.timeout)).response)
         } catch {
             guard error.isTooLarge else { throw error }
             // The link waits, because it must go on renewing the leases while the operator changes etcd.
             throw Link.Wait(
-                "etcd rejects a request: \(error.clientText). Restart etcd with --max-request-bytes=\(bytes.readableBytes * 2)"
+                "etcd rejects a request: \(error.clientText). Restart etcd with --max-request-bytes=\(request.readableBytes * 2)"
             )
         }
     }

@@ -89,7 +89,7 @@ final class Replay {
     func compact(to revision: Int64) async throws {
         guard revision > pin.revision else { return }
         let _: Etcdserverpb_CompactionResponse = try await writer.write(
-            .compact, Etcdserverpb_CompactionRequest.with { $0.revision = revision })
+            .compact, Etcdserverpb_CompactionRequest.with { $0.revision = revision }.encoded())
         pin.revision = revision
     }
 
@@ -116,10 +116,11 @@ final class Replay {
     }
 
     private func send(_ round: ReplayRound) async throws {
+        let request = try round.request.encoded()
         let responses: [Etcdserverpb_TxnResponse]
         do {
             responses = try await round.revisions.concurrentMap { [writer] _ in
-                try await writer.write(.txn, round.request)
+                try await writer.write(.txn, request)
             }
         } catch let error as CallError where error.kind == .rejected && !error.isTransient {
             // The link waits, because it must go on renewing the leases while the operator changes etcd.
