@@ -38,10 +38,17 @@ def run_a_job_past_a_held_request(pair, proxy, client):
 
 @pytest.fixture
 def members(pair):
-    """Three members of etcd. Those that do not have to respond to a request apply it a little differently."""
+    """Three members of etcd. Those that do not have to respond to a request apply it a little differently.
+
+    The proxy delivers a request before etcd has checked its token, and etcd 3.5.1 checks one even without authentication. A JWT
+    stays valid, so the request gets as far as one that a member has checked before it hung.
+    """
+    key = pair.directory / "token.key"
+    key.write_text("a key for tokens")
     made = [pair.old, *(etcd(pair.directory / name, name) for name in ("e2", "e3"))]
     for member in made:
         member.initial_members = made
+        member.flags += ["--auth-token", "jwt,priv-key=%s,sign-method=HS256" % key]
     start_all(made)
     yield made
     for member in made:
