@@ -77,7 +77,7 @@ import Testing
             // A set that is still loading ends nothing.
             try review(served)
             expect(try served.metrics(), toHave: ["etcd_debugging_mvcc_watcher_total": 1])
-            engine.loadFailure.store(.withoutAuthn, ordering: .relaxed)
+            engine.loadFailure.store(.administratorsKnown, ordering: .relaxed)
             try review(served)
             #expect(stream.end() == .pluginsMissing)
         }

@@ -168,7 +168,7 @@ import Testing
             let engine = try served.engine()
             #expect(try served.http("GET", "/readyz/plugins").status == 200)
             expect(try served.metrics(), toHave: ["moonraft_plugin_set_loaded": 1])
-            engine.loadFailure.store(.mayIncludeAuthn, ordering: .relaxed)
+            engine.loadFailure.store(.administratorsUnknown, ordering: .relaxed)
             engine.required.store(1, ordering: .releasing)
             let calls: [(MoonraftAPI.Method, [UInt8])] = [
                 (.put, Encoded.put("k")), (.range, Encoded.range("k")), (.rangeStream, Encoded.range("k")),
@@ -181,7 +181,7 @@ import Testing
             #expect(try served.open(.watch, Encoded.watch("k")).take(Etcdserverpb_WatchResponse.self).canceled)
             // The operator must be able to replace them, unless they may be the ones that identify administrators.
             #expect(served.call(.pluginList) == .pluginsMissing)
-            engine.loadFailure.store(.withoutAuthn, ordering: .relaxed)
+            engine.loadFailure.store(.administratorsKnown, ordering: .relaxed)
             #expect(served.call(.pluginList) == .ok)
             #expect(try served.http("GET", "/readyz/plugins").status == 503)
             expect(try served.metrics(), toHave: ["moonraft_plugin_set_loaded": 0])

@@ -60,6 +60,17 @@ import Testing
         #expect(machine.apply(entry).revision == revision)
     }
 
+    /// Archives of 0.7 hold its own raise, and the hashes that followed it.
+    @Test(arguments: [(34, false), (35, true)] as [(UInt32, Bool)])
+    func onlyTheRaiseToThePresentLevelForgetsWhenUsersWereCreated(level: UInt32, forgets: Bool) throws {
+        let machine = machine(atLevel: 33)
+        var user = AuthUser(name: "ann")
+        (user.createdAt, user.sessionsSince) = (2, 3)
+        machine.state.auth.set(user)
+        machine.apply(Command.raiseFeatureLevel(to: FeatureLevel(number: level)))
+        #expect(machine.state.auth.users["ann"]?.createdAt == (forgets ? 3 : 2))
+    }
+
     /// The field held one more than the elapsed seconds, and 0 if they had not been measured.
     @Test(arguments: [(0, 60), (1, 0), (61, 60)] as [(Int64, Int64)])
     func theElapsedTimeKeepsItsMeaning(field: Int64, elapsed: Int64) {

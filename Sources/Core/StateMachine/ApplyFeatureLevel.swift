@@ -11,7 +11,7 @@ extension StateMachine {
             return ApplyResult(revision: store.currentRevision, effect: .featureLevelUnsupported(level))
         }
         guard level > featureLevel else { return ApplyResult(revision: store.currentRevision) }
-        if featureLevel < .oldest { alignAfterMigration() }
+        if featureLevel < .oldest, level >= .oldest { alignAfterMigration() }
         featureLevel = level
         return ApplyResult(revision: store.currentRevision, effect: .featureLevelRaised)
     }

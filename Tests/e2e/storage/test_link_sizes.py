@@ -56,6 +56,18 @@ def test_small_requests_that_make_large_revisions(pair):
         pair.wait_equal(client)
 
 
+def test_small_deletes_of_long_keys(pair):
+    pair.cut_over(lambda client: client.put(b"k")).follow()
+    with pair.new.client() as client:
+        for key in b"a", b"b":
+            client.put(key * 800_000)
+        for group in range(120):
+            client.txn(success=[put_op(b"%03d/" % group + b"x" * 16_000), put_op(b"%03dz" % group)])
+        client.delete(b"a", b"c")
+        client.txn(success=[put_op(b"000.new"), *(delete_op(b"%03d/" % group, b"%03d0" % group) for group in range(120))])
+        pair.wait_equal(client)
+
+
 @pytest.mark.parametrize("limit", [pytest.param(DEFAULT_LIMIT, marks=pytest.mark.long), 3_000_000])
 def test_the_flag_that_the_link_names_at_its_start_is_enough_for_the_largest_requests(pair, limit):
     pair.new.flags += ["--max-request-bytes", str(limit)]

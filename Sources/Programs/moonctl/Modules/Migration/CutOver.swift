@@ -63,7 +63,10 @@ struct CutOver {
                     + "keep a lease alive (\(counted(leaseCount, "lease")))")
         }
         let endpoints = from.options.endpoints.joined(separator: ",")
-        to.line("to keep a way back, let etcd follow: moonctl migrate --to \(endpoints)")
+        to.line(
+            await source.canFollow()
+                ? "to keep a way back, let etcd follow: moonctl migrate --to \(endpoints)"
+                : "this etcd cannot follow as a way back, because that needs etcd 3.5 or later")
         // etcd changes its users and roles whatever its alarms are.
         if let now = try? await source.accountsVersion(), now != accounts {
             to.warn("Warning: users or roles of etcd were changed during the cut-over. Repeat that in the new cluster")

@@ -125,6 +125,16 @@ final class EtcdSource {
 
     // MARK: Users and roles
 
+    /// Whether it can be the way back. The link needs `AuthStatus`, which came with etcd 3.5.
+    func canFollow() async -> Bool {
+        do throws(CallError) {
+            let _: Etcdserverpb_AuthStatusResponse = try await call(.authStatus, Etcdserverpb_AuthStatusRequest())
+            return true
+        } catch {
+            return error.code != .unimplemented
+        }
+    }
+
     /// Nil if etcd does not report it. Reads what was acknowledged before the call.
     func accountsVersion() async throws(CallError) -> SourceAccounts.Version? {
         do throws(CallError) {

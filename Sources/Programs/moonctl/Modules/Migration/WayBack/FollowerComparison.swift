@@ -127,7 +127,7 @@ struct FollowerComparison {
         let lease = try await read(before, from: etcd).kvs.first?.lease ?? 0
         guard lease != 0 else { return "a client has deleted the key \(key) in it, at revision \(changes.revision)" }
         return
-            "the lease \(String(lease, radix: 16)) has expired there while no link renewed it, or a client has deleted its key "
-            + "\(key), at revision \(changes.revision)"
+            "the lease \(String(lease, radix: 16)) has expired there while the link was down or etcd did not respond, or a client "
+            + "has deleted its key \(key), at revision \(changes.revision)"
     }
 }

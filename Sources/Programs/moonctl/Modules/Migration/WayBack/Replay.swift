@@ -2,6 +2,7 @@ import FoundationEssentials
 import Moonraft
 import MoonraftAdminWire
 import MoonraftGoText
+import MoonraftKVCodec
 import MoonraftWire
 import SwiftProtobuf
 
@@ -231,11 +232,45 @@ final class Replay {
                 }
                 step = isGrowing ? step * 2 : step / 2
             }
+            let merged = rest.prefix(length)
+            if first.type == .delete, merged.contains(where: { $0.kv.key.count > Self.longKeyBytes }) {
+                operation.requestDeleteRange = try await shortestRange(deleting: merged, around: puts)
+            }
             operations.append(operation)
             rest = rest.dropFirst(length)
         }
         return operations
     }
+
+    /// A client can delete long keys with a small request, so the bounds become the shortest prefixes that select no other key.
+    private func shortestRange(deleting events: ArraySlice<Mvccpb_Event>, around puts: some Collection<Data>)
+        async throws -> Etcdserverpb_DeleteRangeRequest
+    {
+        let (first, last) = (events[events.startIndex].kv.key, events[events.endIndex - 1].kv.key)
+        var range = Etcdserverpb_DeleteRangeRequest.with { ($0.key, $0.rangeEnd) = (first, last + [0]) }
+        for isStart in [true, false] {
+            var lengths = 1..<(isStart ? first : last).count
+            while !lengths.isEmpty {
+                let length = lengths.lowerBound + lengths.count / 2
+                var wider = range
+                if isStart {
+                    wider.key = first.prefix(length)
+                } else {
+                    wider.rangeEnd = Data(KeyRange.prefixEnd([UInt8](last.prefix(length))))
+                }
+                let keys = KeyInterval([UInt8](wider.key), [UInt8](wider.rangeEnd))
+                if !puts.contains(where: { keys.contains([UInt8]($0)) }), try await count(wider) == events.count {
+                    range = wider
+                    lengths = lengths.lowerBound..<length
+                } else {
+                    lengths = (length + 1)..<lengths.upperBound
+                }
+            }
+        }
+        return range
+    }
+
+    private static let longKeyBytes = 1024
 
     /// Nil unless one range causes exactly these events.
     private func range(deleting events: ArraySlice<Mvccpb_Event>, around puts: some Collection<Data>) async throws

@@ -77,6 +77,7 @@ final class WayBack {
         var state = try await fence.logIn()
         let etcd = EtcdSource(fence.administrator)
         if try await !etcd.isEtcd() { throw LinkStop("--to names a Moonraft cluster, but it must name etcd") }
+        guard await etcd.canFollow() else { throw LinkStop("the way back needs etcd 3.5 or later") }
         let place = try await etcd.place()
         if state == .forcedOpen, try await etcd.rejectsWrites() {
             // There has been another cut-over since.
