@@ -119,7 +119,7 @@ final class SandboxProbe {
     /// The string that `probe` returns, or nil if it ran out of budget. An error in the script stops the process.
     func run(_ input: Input) -> [UInt8]? {
         self.input = input
-        let status = moonraft_vm_call(vm, PluginHook.health.rawValue, nil, 0, 0, nil, 0, budget)
+        let status = moonraft_vm_call(vm, PluginHook.health.rawValue, nil, 0, 0, nil, 0, 0, budget)
         if status == MOONRAFT_OK { return result }
         precondition(status != MOONRAFT_LUA_ERROR, failure)
         // A node does not use such a VM again either.

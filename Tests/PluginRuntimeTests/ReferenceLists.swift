@@ -78,7 +78,7 @@ enum ReferenceLists {
 
     /// The whole of docs/plugins/functions.md.
     static var functions: String {
-        let all = HostFunction.allCases.map(\.definition).filter { !$0.isDriver }
+        let all = HostFunction.allCases.map(\.definition).filter { $0.isPublic && !$0.isDriver }
         let sections = Dictionary(grouping: all) { String($0.module.trimmingPrefix(":")) }.sorted { $0.key < $1.key }
         return """
             # Functions

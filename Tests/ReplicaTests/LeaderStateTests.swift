@@ -17,7 +17,7 @@ import Testing
         _ = state.raiseFeatureLevel(to: FeatureLevel(number: 200))
         state.quotaLedger.charge(100, through: 5)
         let next = LeaderState(after: state)
-        #expect(!next.hasAppliedInTerm && next.proposedFeatureLevel == .oldest)
+        #expect(!next.hasAppliedInTerm && next.proposedFeatureLevel < .oldest)
         #expect(next.quotaLedger.unappliedCost == 100)
     }
 

@@ -10,7 +10,7 @@ package enum LuaTypes {
         var order: [String] = []
         for function in HostFunction.allCases {
             let definition = function.definition
-            if definition.isDriver && definition.module == "host" { continue }
+            if !definition.isPublic || definition.isDriver && definition.module == "host" { continue }
             if modules[definition.module] == nil { order.append(definition.module) }
             modules[definition.module, default: []].append(definition)
         }
@@ -25,8 +25,7 @@ package enum LuaTypes {
                 }
             }
         }
-        for name in ["id", "peer"] { out += methods(name, []) }
-        return out
+        return out + methods("peer", [])
     }
 
     private static func sinkOptions(_ kinds: [any SinkKind.Type]) -> String {

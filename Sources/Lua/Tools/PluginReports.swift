@@ -29,12 +29,15 @@ package enum PluginReports {
         environment.openSink = { _ throws(SinkError) in throw SinkError("no sinks during a check") }
         environment.stubProvider = { _ in StubProvider(isUnderTest: false) }
         var rejection: String?
+        var rules: [Rule] = []
         if needs.isEmpty {
             do {
                 let table = try TOMLDocument.parse(text: toml, file: "plugin check")
                 let bindings = try PluginBinding.parse((table["plugin"]?.array ?? []).compactMap(\.table))
                 let set = try PluginSet(bindings: bindings, directory: "", environment: environment)
                 if let mistake = set.mistakes().first { throw mistake.error }
+                rules = set.plugins.first?.rules ?? []
+                try RuleCheck.run(set)
             } catch let error as ConfigurationError {
                 throw PluginError(error)
             } catch let error as PluginError where error.rejection != nil && !manifest.config.isEmpty {
@@ -51,12 +54,15 @@ package enum PluginReports {
         let bytes = package.files.reduce(0) { $0 + $1.bytes.count }
         var lines = [
             "\(manifest.name) \(manifest.version): ok",
-            "  hooks         \(list(manifest.hooks.subtracting(.scripts).hooks.map(\.name)))",
+            "  hooks         \(list(manifest.hookNames))",
             "  capabilities  \(list(manifest.capabilities.map(\.rawValue).sorted()))",
             "  config        \(list(manifest.config.map(\.name)))",
             "  files         \(package.files.count), \(SettingText.text(size: bytes))",
             "  digest        \(package.digest)",
         ]
+        lines += rules.map {
+            "  \($0.kind.rawValue)\(String(repeating: " ", count: 14 - $0.kind.rawValue.count))\(HookScope.shown($0.prefix).quotedForJSON)"
+        }
         if manifest.isLibrary { lines.append("  library       other plugins can require it") }
         if !manifest.libraries.isEmpty { lines.append("  requires      \(list(manifest.libraries))") }
         if !manifest.providers.isEmpty { lines.append("  providers     \(list(manifest.providers))") }
@@ -81,7 +87,7 @@ package enum PluginReports {
         _ package: PluginPackage, _ manifest: PluginManifest
     ) throws(PluginError) -> [String] {
         try PluginCheck.syntax(package, tests: true)
-        return PluginLint.errors(package, manifest).map { "\(package.directory)/\($0)" }
+        return PluginLint.errors(package, manifest).map { "\(package.location(of: $0.file)):\($0.line): \($0.message)" }
     }
 
     private static func list(_ names: [String]) -> String { names.isEmpty ? "none" : names.joined(separator: ", ") }

@@ -89,6 +89,11 @@ static int load_entry(lua_State *L) {
     vm_load_text(L, r->chunk, r->bytes, r->count);
     lua_call(L, 0, 1);
     if (r->driver) return 0;
+    // A file that has registered a rule need not return anything.
+    lua_rawgetp(L, LUA_REGISTRYINDEX, &key_functions);
+    int has_rules = lua_rawlen(L, -1) > 0;
+    lua_pop(L, 1);
+    if (has_rules && lua_isnil(L, -1)) lua_newtable(L);
     if (!lua_istable(L, -1))
         return luaL_error(L, "the entry file must return a table of hooks, not a %s", luaL_typename(L, -1));
     int table = lua_gettop(L);
@@ -357,7 +362,13 @@ int vm_call_hook(lua_State *L) {
     vm_request *r = lua_touserdata(L, 1);
     lua_settop(L, 0);
     int is_script = vm->phase >= MOONRAFT_PHASE_PROCEDURE && vm->phase <= MOONRAFT_PHASE_JOB;
-    if (!is_script) lua_pushvalue(L, lua_upvalueindex(UPVALUE_HOOK + vm->phase));
+    if (r->index) {
+        lua_rawgetp(L, LUA_REGISTRYINDEX, &key_functions);
+        lua_rawgeti(L, 1, r->index);
+        lua_replace(L, 1);
+    } else if (!is_script) {
+        lua_pushvalue(L, lua_upvalueindex(UPVALUE_HOOK + vm->phase));
+    }
     if (r->count) marshal_decode(L, r->bytes, r->count);
     if (is_script && !scripts_prepare_call(L)) {
         take_rejection(L, vm);
@@ -400,14 +411,16 @@ static int note_traceback(lua_State *L) {
 
 int32_t moonraft_vm_call(
     moonraft_vm *vm, int32_t phase, moonraft_view *view, int32_t object1, int32_t object2,
-    const uint8_t *data, size_t data_count, moonraft_budget budget) {
+    const uint8_t *data, size_t data_count, int32_t rule, moonraft_budget budget) {
     vm_begin(vm, phase, budget);
-    if (!moonraft_vm_has_hook(vm, phase)) return vm_finish(vm, LUA_OK, lua_gettop(vm->L));
-    vm_request r = {.bytes = data, .count = data_count, .object1 = object1, .object2 = object2};
+    if (!rule && !moonraft_vm_has_hook(vm, phase)) return vm_finish(vm, LUA_OK, lua_gettop(vm->L));
+    vm_request r = {.bytes = data, .count = data_count, .object1 = object1, .object2 = object2, .index = rule};
     vm->view = view;
     vm->live = (object1 ? 1u << object1 : 0) | (object2 ? 1u << object2 : 0);
     if (vm->live & (1u << MOONRAFT_HANDLE_REQ | 1u << MOONRAFT_HANDLE_REC)) vm->live |= 1u << MOONRAFT_HANDLE_OP;
     memo_begin(vm);
+    // What one rule says about one key is no verdict on the request.
+    if (rule) memo_spoil(vm);
     lua_State *L = vm->L;
     int base = lua_gettop(L);
     lua_pushcfunction(L, note_traceback);

@@ -60,8 +60,9 @@ static int run_prelude(lua_State *L) {
 }
 
 int32_t moonraft_vm_prelude(
-    moonraft_vm *vm, const char *global, const uint8_t *bytes, size_t count, moonraft_budget budget) {
-    vm_request r = {.chunk = "=test library", .bytes = bytes, .count = count};
+    moonraft_vm *vm, const char *chunk, const char *global, const uint8_t *bytes, size_t count,
+    moonraft_budget budget) {
+    vm_request r = {.chunk = chunk, .bytes = bytes, .count = count};
     vm_begin(vm, MOONRAFT_PHASE_TEST, budget);
     lua_State *L = vm->L;
     int base = lua_gettop(L);

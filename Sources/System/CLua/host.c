@@ -44,6 +44,11 @@ void moonraft_vm_charge(moonraft_vm *vm, uint64_t instructions) { vm->pending +=
 void moonraft_vm_stop(moonraft_vm *vm) { vm_violate(vm, MOONRAFT_STOPPED); }
 void moonraft_vm_extend(moonraft_vm *vm, uint64_t nanoseconds) { vm->deadline += nanoseconds; }
 
+void moonraft_vm_allow(moonraft_vm *vm, moonraft_budget more) {
+    vm->limit += more.instructions;
+    vm->deadline += more.nanoseconds;
+}
+
 // ---- calls ----
 
 // NULL if no hook has this number.

@@ -22,9 +22,9 @@ static void put_handle(lua_State *L, buffer *out, uint8_t kind, int32_t number) 
     put(L, out, &number, sizeof number);
 }
 
-// Keeps a function for the life of the VM, and returns its number. Only `init` opens sinks, which take functions.
+// Keeps a function for the life of the VM, and returns its number. Rules and the options of sinks have functions.
 static int32_t keep_function(lua_State *L, int index) {
-    if (vm_of(L)->phase != MOONRAFT_PHASE_INIT) luaL_error(L, "a function cannot be passed to the host");
+    if (vm_of(L)->phase > MOONRAFT_PHASE_INIT) luaL_error(L, "a function cannot be passed to the host");
     lua_rawgetp(L, LUA_REGISTRYINDEX, &key_functions);
     int32_t number = (int32_t)lua_rawlen(L, -1) + 1;
     lua_pushvalue(L, index);

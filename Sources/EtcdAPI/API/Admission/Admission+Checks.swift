@@ -147,7 +147,7 @@ extension Admission {
             var decoded = if let script { script.call.request } else { try RequestOps.request(method, kind, message) }
             if isForced, decoded.rpc == .leaseRevoke { decoded = .expiry(of: decoded.lease) }
             decoded.isForced = isForced
-            evaluation = HookEvaluation(gate, method, decoded, caller, calledMethod: Method(call))
+            evaluation = HookEvaluation(gate, method, decoded, caller, user: request.user, calledMethod: Method(call))
             evaluation?.script = script
             return .allow
         } catch {

@@ -38,6 +38,10 @@ extension Admission {
             }
             if state.check.runsHooks { keepSideEffects() }
             gate.whenFinished(awaitedCall) { resume(nil) }
+        case .otherRequests:
+            // A task that is due at once would run before the loop reads its sockets.
+            let loop = context.loop
+            loop.eventLoop.assumeIsolated().scheduleTask(in: .microseconds(100)) { loop.batch { resume(nil) } }
         case .turn:
             guard let attempts, let seniority = attempts.seniority, let queue = path.gate?.conflicts else {
                 preconditionFailure("a request to \(method) waits for its turn, but has not been evaluated")

@@ -152,7 +152,7 @@ extension Decision.Dependency {
         switch self {
         case .readIndex, .readIndexIfPossible, .lease: .readIndex
         case .auditRecord: .audit
-        case .provider: .plugins
+        case .provider, .otherRequests: .plugins
         case .plugins, .leaseKeys, .appliedState, .turn, .chosenLeases, .signingKeys: .queue
         }
     }

@@ -155,7 +155,7 @@ struct AdmissionState: Equatable {
         switch dependency {
         case .readIndex, .lease: readIndex = .applied
         case .readIndexIfPossible: readIndex = failure == nil ? .applied : .unavailable
-        case .plugins, .leaseKeys, .appliedState, .turn, .chosenLeases, .signingKeys, .provider: break
+        case .plugins, .leaseKeys, .appliedState, .turn, .chosenLeases, .signingKeys, .provider, .otherRequests: break
         // The decision is final once it is recorded.
         case .auditRecord: return advance()
         }

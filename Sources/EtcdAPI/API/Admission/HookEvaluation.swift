@@ -13,6 +13,8 @@ final class HookEvaluation {
     private let chain: HookChain
     private let method: Method
     let identity: PluginIdentity
+    /// Nil without authentication, and for a request without a client.
+    private let user: SignedInUser?
     /// The method of the client's call, which may have made a request of another one.
     private let calledMethod: Method?
     private(set) var request: PluginRequest
@@ -45,8 +47,9 @@ final class HookEvaluation {
 
     init(
         _ gate: PolicyGate, _ method: Method, _ request: PluginRequest, _ identity: PluginIdentity,
-        calledMethod: Method?
+        user: SignedInUser?, calledMethod: Method?
     ) {
+        self.user = user
         self.calledMethod = calledMethod
         self.gate = gate
         self.method = method
@@ -98,7 +101,7 @@ final class HookEvaluation {
         showsGuardedKeys = leases != nil
         chain.beginRequest(
             hasReadIndex: hasReadIndex, pending: attempts?.needsAppliedState == true ? nil : gate.conflicts.pending,
-            earlier: attempts?.sideEffects, providerCalls: gate.providerCalls(of: call))
+            earlier: attempts?.sideEffects, providerCalls: gate.providerCalls(of: call), mayPause: true)
         if request.endsLease, let keys = leases?[request.lease] {
             chain.track(keys, endedBy: request)
         }
@@ -181,7 +184,9 @@ final class HookEvaluation {
 
     private func run(_ hooks: () -> Decision) -> Decision {
         if let suspension = suspension.take() { chain.resume(suspension) }
+        chain.scope.permissions = user?.permissions
         let decision = hooks()
+        chain.scope.permissions = nil
         if case .wait = decision { suspension = chain.suspend() }
         return decision
     }

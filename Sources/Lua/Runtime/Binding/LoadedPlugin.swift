@@ -9,7 +9,7 @@ import Synchronization
 
 /// A checked package with its binding: everything that its VMs need. It does not change while the set is loaded.
 ///
-/// Unchecked: `hooks`, `recordPlan`, `recordLevels`, `differences`, `derivedInSet` and `reportedMistakes` change only
+/// Unchecked: `hooks`, `rules`, `prefixes`, `recordPlan`, `recordLevels`, `differences`, `derivedInSet` and `reportedMistakes` change only
 /// while the set is checked, before other threads see the object. Everything else is immutable or locked.
 package final class LoadedPlugin: @unchecked Sendable {
     private let owner = ThreadOwner()
@@ -71,7 +71,9 @@ package final class LoadedPlugin: @unchecked Sendable {
     package let providers: [BoundProvider]
     let sources: LuaSources
     /// Empty if it is bound to all keys.
-    package let prefixes: [[UInt8]]
+    package private(set) var prefixes: [[UInt8]]
+    /// Nil until the check has loaded its code.
+    package private(set) var rules: [Rule]?
     private let authzRPCs: RPCSet
     private let admissionRPCs: RPCSet
     let auditRPCs: RPCSet
@@ -154,7 +156,9 @@ package final class LoadedPlugin: @unchecked Sendable {
         } catch {
             throw PluginError(error)
         }
-        match = manifest.match.overridden(by: binding.match).including(derived.flatMap(\.sources))
+        // A rule observes a change once in the cluster, unless the binding asks for each member.
+        match = PluginMatch(leader: manifest.ruleHooks.contains(.onEvent) ? true : nil).overridden(by: manifest.match)
+            .overridden(by: binding.match).including(derived.flatMap(\.sources))
         readsStore = manifest.capabilities.contains(.kvRead)
         author = PluginAuthor(id: binding.shadowOf ?? binding.id, prefixes: manifest.writes + derived.map(\.prefix))
         trackedHooks = mode != .enforce && mode != .shadow ? [] : manifest.tracksReads ? .tracking : .scripts
@@ -242,6 +246,15 @@ package final class LoadedPlugin: @unchecked Sendable {
                 location: binding.table["timers"]?.location ?? binding.location,
                 message: "plugin.timers: \(manifest.name) has no timer \"\(unknown)\"")
         }
+        if binding.table["tolerate_existing"] != nil, !manifest.ruleHooks.contains(.admitValidate) {
+            throw ConfigurationError(
+                location: binding.table["tolerate_existing"]?.location ?? binding.location,
+                message: "plugin.tolerate_existing: \(manifest.name) has no rule.validate")
+        }
+        if match.rpcs != nil, !manifest.ruleHooks.isDisjoint(with: .request) {
+            throw ConfigurationError(
+                location: place("rpcs"), message: "plugin.match.rpcs: rules see every call that changes a key")
+        }
         let admission: HookSet = [.admitMutate, .admitValidate]
         if let rpcs = match.rpcs, !manifest.hooks.isDisjoint(with: admission),
             manifest.hooks.isDisjoint(with: [.authz, .audit]),
@@ -276,6 +289,21 @@ package final class LoadedPlugin: @unchecked Sendable {
     func skip(_ skipped: HookSet) {
         owner.assertCurrent()
         hooks.subtract(skipped)
+    }
+
+    /// Binds it to the keys of its rules, unless one of its hooks needs others. Only the check of a set may call this.
+    func adopt(_ registered: [Rule]) {
+        owner.assertCurrent()
+        rules = registered
+        let used = registered.filter { !$0.prefixes.isEmpty }
+        skip(manifest.ruleHooks.subtracting(HookSet(used.map(\.kind.hook.set))))
+        if used.isEmpty, !registered.isEmpty {
+            report(mistake("match.prefixes", "they have no key in common with the prefixes of the plugin's rules"))
+        }
+        let selecting: HookSet = [.authz, .admitMutate, .admitValidate, .audit, .onEvent]
+        guard !used.isEmpty, manifest.ruleHooks.isSuperset(of: manifest.hooks.intersection(selecting)) else { return }
+        let all = Set(used.flatMap(\.prefixes))
+        prefixes = all.contains([]) ? [] : all.sorted { $0.lexicographicallyPrecedes($1) }
     }
 
     /// Only the check of a set may call this.
@@ -329,6 +357,13 @@ package final class LoadedPlugin: @unchecked Sendable {
                 instructions: instructions &+ environment.limits.instructionsPerByte &* UInt64(requestBytes),
                 nanoseconds: nanoseconds &+ environment.limits.nanosecondsPerByte &* UInt64(requestBytes))
         }
+    }
+
+    /// What a rule gets in addition for a value that it reads.
+    func budget(forBytes bytes: Int) -> moonraft_budget {
+        moonraft_budget(
+            instructions: environment.limits.instructionsPerByte &* UInt64(bytes),
+            nanoseconds: environment.limits.nanosecondsPerByte &* UInt64(bytes))
     }
 
     /// No request waits for a format, so it has the budget of `init`, and more for each byte of its arguments.

@@ -14,6 +14,8 @@ package struct PluginBinding: Sendable {
     /// Nil: the manifest's priority. Lower runs first.
     package let order: Int?
     package let allowsRelaxing: Bool
+    /// Whether an update passes if a rule rejects the stored pair for the same reason.
+    package private(set) var toleratesExisting: Bool
     package private(set) var match: PluginMatch
     package private(set) var budget: PluginBudget
     package var failure: [PluginHook: FailurePolicy]
@@ -36,7 +38,7 @@ package struct PluginBinding: Sendable {
         let reader = TOMLReader(table, path: "plugin")
         try reader.allow([
             "id", "name", "path", "digest", "mode", "shadow_of", "order", "allow_relax", "match", "budget", "failure",
-            "config", "timers", "providers",
+            "config", "timers", "providers", "tolerate_existing",
         ])
         self.table = table
         location = table.location
@@ -60,6 +62,7 @@ package struct PluginBinding: Sendable {
             throw reader.error("order", "a shadow runs together with the plugin that it follows; remove this key")
         }
         allowsRelaxing = try reader.boolean("allow_relax") ?? false
+        toleratesExisting = try reader.boolean("tolerate_existing") ?? false
         match = try PluginMatch.parse(try reader.table("match"))
         budget = try PluginBudget.parse(try reader.table("budget"))
         failure = try PluginManifest.failure(try reader.table("failure"))
@@ -88,6 +91,7 @@ package struct PluginBinding: Sendable {
     private mutating func follow(_ original: PluginBinding) {
         match = original.match.overridden(by: match)
         budget = original.budget.overridden(by: budget)
+        if table["tolerate_existing"] == nil { toleratesExisting = original.toleratesExisting }
         if config == nil { config = original.config }
         if providers == nil { providers = original.providers }
     }

@@ -120,7 +120,9 @@ package final class EventHooks {
         scope.eventValues = wanted.compactMap { $0.keyValue?.value }
         defer { scope.eventValues = [] }
         do throws(PluginVM.Failure) {
-            let verdict = try vm.call(.onEvent, data: LuaEncoder.encode(.array(wanted.map(shown))))
+            let verdict =
+                try plugin.manifest.ruleHooks.contains(.onEvent)
+                ? observe(wanted, vm) : vm.call(.onEvent, data: LuaEncoder.encode(.array(wanted.map(shown))))
             if let problem = flush(vm) { return .rejected(problem) }
             if case .rejected = verdict {
                 return .rejected(vm.rejectionMessage.isEmpty ? "refused" : scope.logged(vm.rejectionMessage))

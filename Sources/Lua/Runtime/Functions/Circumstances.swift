@@ -18,6 +18,7 @@ package struct Circumstances: OptionSet, Sendable {
 extension HostFunction {
     var circumstances: Circumstances {
         switch self {
+        case .identityMayWrite: .caller
         case .leaseGet: .lease
         case .timeNow, .timeMonotonic, .kvAge: .time
         case .storeGet, .storeIncrement, .limitTake, .stateGet, .stateIncrement: .counters

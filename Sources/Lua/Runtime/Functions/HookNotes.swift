@@ -40,6 +40,8 @@ package struct HookNotes {
     var responsesExpire: Instant?
     /// Whether it was stopped because a response is not known yet.
     var waitsForProvider = false
+    /// Whether its rules were stopped so that other requests can run.
+    var isPaused = false
     /// Whether a provider has not responded.
     var hasProviderFailed = false
     /// Why a function has failed the hook, in words that the client may see.
@@ -58,6 +60,7 @@ package struct HookNotes {
         if !providerCalls.isEmpty { providerCalls.removeAll() }
         responsesExpire = nil
         waitsForProvider = false
+        isPaused = false
         hasProviderFailed = false
         if !valuesRead.isEmpty { valuesRead.removeAll(keepingCapacity: true) }
         if secretsRead.bytes > 0 { secretsRead = SecretsRead() }

@@ -13,6 +13,9 @@ package struct HookReplay {
     /// Finished calls with effects and their results, and the number of those that this run has repeated.
     private var effects: [(function: HostFunction, result: Int64)] = []
     private var repeated = 0
+    /// Where the rules have last paused, and how many effects they had by then.
+    private(set) var progress: RuleProgress?
+    private var effectsAtPause = 0
 
     /// For a plugin with shadows: the state of each version, and which one waits.
     private var parts: [HookReplay] = []
@@ -40,6 +43,8 @@ package struct HookReplay {
         if !leases.isEmpty { leases.removeAll() }
         if !effects.isEmpty { effects.removeAll(keepingCapacity: true) }
         repeated = 0
+        effectsAtPause = 0
+        if progress != nil { progress = nil }
         if !parts.isEmpty { parts.removeAll() }
     }
 
@@ -54,7 +59,13 @@ package struct HookReplay {
     /// Begins the next run.
     mutating func restart() {
         wantedLease = nil
-        repeated = 0
+        repeated = effectsAtPause
+    }
+
+    /// Lets all further runs begin here.
+    mutating func pause(at progress: RuleProgress) {
+        self.progress = progress
+        effectsAtPause = repeated
     }
 
     /// The result of a call that an earlier run has finished, or nil if it must be done now.

@@ -131,6 +131,9 @@ package struct HostCall {
     /// Charges work to the script's budget, in instructions.
     func charge(_ instructions: Int) { moonraft_vm_charge(vm, UInt64(clamping: instructions)) }
 
+    /// Ends the script's call when the function returns.
+    func stop() { moonraft_vm_stop(vm) }
+
     /// Runs the function behind the call.
     ///
     /// - Returns: the status that C expects: 0, or 1 with an error message.

@@ -40,10 +40,15 @@ extension HostFunction {
             self.summary = summary
         }
 
+        /// Whether scripts can call it. The others serve the host's own Lua code.
+        package var isPublic: Bool { !summary.isEmpty }
+
         /// The hooks in which scripts may call it, for the documentation.
         package var places: String {
             if phases == .everything { return "everywhere" }
             if phases == .running { return "everywhere but at file scope" }
+            if phases == .load { return "at file scope" }
+            if phases == [.load, .initialize] { return "at file scope and in init" }
             return "in " + phases.hooks.map(\.name).joined(separator: ", ")
         }
     }

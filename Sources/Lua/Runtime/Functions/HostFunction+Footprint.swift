@@ -13,7 +13,7 @@ extension HostFunction {
     var footprint: Footprint {
         switch self {
         case .kvGet, .kvRange, .kvCount, .kvStats, .kvFirst, .kvAge, .kvRevision, .opWillRun, .leaseGet, .kvPairs,
-            .opDeleted, .opPrevious, .kvState:
+            .opDeleted, .opPrevious, .kvState, .identityMayWrite:
             .readsStore
         case .storeSet, .storeDelete, .storeIncrement, .limitTake, .stateSet, .stateIncrement, .metricIncrement,
             .metricSet, .metricObserve, .metricRemove, .logDebug, .logInfo, .logWarn, .logError:
@@ -34,7 +34,8 @@ extension HostFunction {
             .requestAnnotate, .requestSetClass, .requestRequire, .opSetValue, .opSetLease, .opSetKey, .opSetRangeEnd,
             .opSetLimit,
             .opSetTTL, .opPut, .opDelete, .opRequire, .credentialMetadata, .recordDecisions, .recordJSON, .recordCount,
-            .providerGet, .providerPost, .test, .testCall:
+            .providerGet, .providerPost, .test, .testCall, .ruleValidate, .ruleMutate, .ruleObserve, .declare,
+            .ruleRead, .ruleEdit:
             .none
         }
     }

@@ -4,6 +4,9 @@ import CMoonraftLua
 /// they need. The VMs, the editor types and the list in docs/plugins/reference.md are generated from them.
 package enum HostFunction: Int32, CaseIterable {
     case logDebug, logInfo, logWarn, logError
+    case ruleValidate, ruleMutate, ruleObserve, declare
+    // Only for ``RulePrelude``.
+    case ruleRead, ruleEdit
     case hookSkip, hookPure, hookCertificates, hookRecords, hookChanges
     case hookClusterRoles, hookMistake, hookCheckPrefix, hookCheckPattern
     case jsonEncode, jsonDecode, jsonGet, jsonFind, jsonArray, jsonIsArray, jsonShape, jsonSchema, jsonSet
@@ -29,6 +32,7 @@ package enum HostFunction: Int32, CaseIterable {
     case requestWarn, requestAnnotate, requestSetClass, requestRequire
     case opSetValue, opSetLease, opSetKey, opSetRangeEnd, opSetLimit, opSetTTL
     case opPut, opDelete, opRequire, opWillRun, opDeleted, opPrevious
+    case identityMayWrite
     case credentialMetadata
     case recordDecisions, recordJSON, recordCount
     // Only in the driver VM of a test file.
@@ -46,6 +50,19 @@ extension HostFunction {
         case .logInfo: Self.log("info")
         case .logWarn: Self.log("warn")
         case .logError: Self.log("error")
+        case .ruleValidate: Self.rule("validate", "Calls the function for each key that would change. It may reject.")
+        case .ruleMutate: Self.rule("mutate", "The same before validation. It may also edit the value and add writes.")
+        case .ruleObserve: Self.rule("observe", "Calls the function after each change, at least once in the cluster.")
+        case .declare:
+            Definition(
+                "", "declare", .load, [.init("declaration", "table")],
+                "What a plugin in one file may do, and its metrics and timers, with the keys of `plugin.toml`.")
+        case .ruleRead: Definition("rule", "read", [.admitMutate, .admitValidate], [], "")
+        case .ruleEdit: Definition("rule", "edit", [.admitMutate], [], "")
+        case .identityMayWrite:
+            Definition(
+                ":id", "may_write", .tracking, [.init("key", "string")], returns: ["boolean"], needs: .kvRead,
+                "Whether the caller's roles and the `authz` hooks would allow a put of this key.")
         case .hookSkip:
             Definition(
                 "hook", "skip", [.initialize], [.init("name", "\"authz\"|\"admit_mutate\"|\"admit_validate\"")],
@@ -429,6 +446,12 @@ extension HostFunction {
         Definition(
             "log", level, .everything, [.init("message", "string"), .init("fields?", "table<string, any>")],
             "Writes a line to the node's log.")
+    }
+
+    private static func rule(_ name: String, _ summary: String) -> Definition {
+        let function = "fun(change: moonraft.change): boolean?, string?, moonraft.code?"
+        return Definition(
+            "rule", name, [.load, .initialize], [.init("prefix", "string"), .init("fn", function)], summary)
     }
 
     private static func provider(_ name: String, _ body: [Parameter], _ summary: String) -> Definition {

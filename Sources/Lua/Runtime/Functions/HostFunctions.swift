@@ -33,6 +33,9 @@ final class HostFunctions {
 
     /// Forgets the objects that the scripts of the previous VM held.
     func reset() {
+        context.rules = [:]
+        context.allRules = []
+        context.declaration = nil
         sinks.close()
         records.reset()
         changes.reset()
@@ -92,6 +95,13 @@ final class HostFunctions {
         case .logInfo: try LogFunctions.log(.info, call, context)
         case .logWarn: try LogFunctions.log(.warning, call, context)
         case .logError: try LogFunctions.log(.error, call, context)
+        case .ruleValidate: try RuleFunctions.register(.validate, call, context)
+        case .ruleMutate: try RuleFunctions.register(.mutate, call, context)
+        case .ruleObserve: try RuleFunctions.register(.observe, call, context)
+        case .ruleRead: try RuleFunctions.read(call, context)
+        case .ruleEdit: try RuleFunctions.edit(call, context)
+        case .declare: try PluginFile.declare(call, context)
+        case .identityMayWrite: try PermissionFunctions.mayWrite(call, context)
         case .hookSkip: try skipHook(try call.string(0, "name"))
         case .hookCertificates: context.plugin.credentials.acceptsCertificates.store(true, ordering: .relaxed)
         case .hookClusterRoles: context.plugin.credentials.reliesOnRoles.store(true, ordering: .relaxed)

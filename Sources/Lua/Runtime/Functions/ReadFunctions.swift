@@ -13,21 +13,31 @@ enum ReadFunctions {
         guard let store = context.scope.storeView else { throw HostError("the store cannot be read here") }
         context.scope.notes.hasRead = true
         let read = try prepare(function, call, context)
+        try carryOut(call, context) { () throws(TrackedStore.Failure) in
+            try read(context.scope.trackedStore(store, for: context.plugin, seesRequest: context.scope.change != nil))
+        }
+    }
+
+    /// Turns the failure of a read into an error of the script, or stops the script.
+    static func carryOut(_ call: HostCall, _ context: VMContext, _ read: () throws(TrackedStore.Failure) -> Void)
+        throws(HostError)
+    {
         do throws(TrackedStore.Failure) {
-            try read(context.scope.trackedStore(store, for: context.plugin))
+            try read()
         } catch {
             switch error {
             case .needsAppliedState: moonraft_vm_stop(call.vm)
             case .tooManyReads:
-                throw context.scope.refuse("it reads more than \(PluginWriteSet.maxReads) keys and ranges")
+                throw context.scope.refuse(size: "it reads more than \(PluginWriteSet.maxReads) keys and ranges")
             case .noSuchRevision: throw HostError("the store does not have this revision; it may have been compacted")
             case .rangeTooWide: throw HostError("the range has more than \(maxCount) keys")
+            case .hasNoRevisions: throw HostError("kv.first cannot order the keys that this request writes")
             case .compareTooWide:
                 throw HostError("the branch depends on a compare of more than \(maxRangeKeys) keys")
             }
         }
         // A hook must not take a damaged key for a missing one.
-        if store.takeDamage() { throw HostError("a stored record is damaged") }
+        if context.scope.storeView?.takeDamage() == true { throw HostError("a stored record is damaged") }
     }
 
     /// Checks the arguments, and returns the read.

@@ -41,6 +41,12 @@ enum RequestFunctions {
         return index
     }
 
+    /// Edits of such a write are ignored. A change would leave the prefix ready and wrong, and an error would stop its rebuild.
+    static func isDerivedByOther(_ op: PluginOp, _ context: VMContext) -> Bool {
+        guard let author = op.author, author.id != context.plugin.author.id else { return false }
+        return context.plugin.derivedInSet.contains { $0.plugin == author.id && op.key.starts(with: $0.derived.prefix) }
+    }
+
     /// The setters of operations.
     static func set(_ function: HostFunction, _ call: HostCall, _ context: VMContext) throws(HostError) {
         let scope = context.scope
@@ -50,12 +56,7 @@ enum RequestFunctions {
         guard !(scope.request.endsLease || scope.request.isForced) || before.author != nil else {
             throw HostError("the keys of a lease cannot be changed")
         }
-        // A change would leave the prefix ready and wrong, and an error would stop its rebuild.
-        if let author = before.author, author.id != context.plugin.author.id,
-            context.plugin.derivedInSet.contains(where: {
-                $0.plugin == author.id && before.key.starts(with: $0.derived.prefix)
-            })
-        {
+        if isDerivedByOther(before, context) {
             if function == .opSetTTL { call.push(false) }
             return
         }

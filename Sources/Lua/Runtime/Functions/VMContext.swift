@@ -27,6 +27,12 @@ package final class VMContext: OptionContext {
     var hasUsedPlaceholder = false
     /// How many blocks `random.bytes` has derived from the seed of a test.
     var seededBlocks = 0
+    /// The rules that the script has registered: by their hook, and all in their order.
+    var rules: [PluginHook: RuleList] = [:]
+    var allRules: [Rule] = []
+    /// The argument of `declare`, and whether the load is only meant to find it.
+    var declaration: LuaValue?
+    var stopsAtDeclaration = false
 
     package var pluginID: String { plugin.id }
     package var hooks: HookSet { plugin.hooks }

@@ -72,11 +72,11 @@ enum WriteFunctions {
         let earlier = scope.request.added
         let limit = PluginWriteSet.maxWrites + (scope.reads?.extraLimit ?? 0)
         guard earlier.count + scope.notes.added.count < limit else {
-            throw scope.refuse("it adds more than \(limit) writes to one request")
+            throw scope.refuse(size: "it adds more than \(limit) writes to one request")
         }
         if scope.notes.added.isEmpty { scope.addedBytes = earlier.reduce(0) { $0 + $1.bytes } }
         guard scope.addedBytes + op.bytes <= maxBytes else {
-            throw scope.refuse("it adds more than \(maxBytes >> 20) MiB to one request")
+            throw scope.refuse(size: "it adds more than \(maxBytes >> 20) MiB to one request")
         }
         scope.addedBytes += op.bytes
         scope.notes.added.append(op)
@@ -111,8 +111,4 @@ enum WriteFunctions {
         }
         return seconds
     }
-}
-
-extension PluginOp {
-    fileprivate var bytes: Int { key.count + rangeEnd.count + value.count }
 }

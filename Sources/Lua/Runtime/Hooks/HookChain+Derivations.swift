@@ -69,8 +69,6 @@ extension Derivation {
 }
 
 extension PluginOp {
-    fileprivate var changesKeys: Bool { kind == .put || kind == .deleteRange }
-
     fileprivate func deletesAll(below prefix: [UInt8]) -> Bool {
         interval.joined(with: KeyInterval(prefix: prefix)) == interval
     }

@@ -151,6 +151,12 @@ package final class HookChain {
             let mayRunAgain = together.contains { $0.plugin.readsStore }
             for link in together { link.vm.mayRunAgain = mayRunAgain }
         }
+        guard !set.chain(.authz).isEmpty else { return }
+        var authorizer: HookChain?
+        scope.authorizer = { [unowned scope] in
+            authorizer = authorizer ?? HookChain(set, storeView: scope.storeView, isDryRun: true)
+            return authorizer
+        }
     }
 
     /// Sets what `kv.*` reads, after another thread has created the VMs. It is held weakly.
@@ -164,10 +170,12 @@ package final class HookChain {
     ///   - pending: the writes that tracked reads see besides the applied ones.
     ///   - earlier: from the previous evaluation of this request.
     ///   - providerCalls: nil if the request cannot wait for a provider. Its hooks then only get cached responses.
+    ///   - mayPause: whether rules may interrupt a long run with ``Decision/Dependency/otherRequests``.
     package func beginRequest(
         hasReadIndex: Bool = true, pending: PendingWrites? = nil, earlier: SideEffects? = nil,
-        providerCalls: ProviderCalls? = nil
+        providerCalls: ProviderCalls? = nil, mayPause: Bool = false
     ) {
+        scope.mayPause = mayPause
         if scope.reads != nil { scope.reads = nil }
         if set.mayEvaluateAgain {
             scope.providerCalls = providerCalls
@@ -224,7 +232,8 @@ package final class HookChain {
     /// Resumes a request after its read index. The next run of the suspended chain begins with the suspended hook.
     package func resume(_ suspension: Suspension) {
         beginRequest(
-            pending: suspension.pending, earlier: suspension.sideEffects, providerCalls: suspension.providerCalls)
+            pending: suspension.pending, earlier: suspension.sideEffects, providerCalls: suspension.providerCalls,
+            mayPause: true)
         scope.reads = suspension.reads
         start = suspension.position
         preconditions = suspension.preconditions
@@ -305,8 +314,10 @@ package final class HookChain {
         let added = PluginRequest(rpc: .txn, ops: Array(whole.added))
         guard !added.ops.isEmpty, isAsked(link, added, identity, isShown: false) else { return nil }
         scope.request = added
+        scope.forcedWrites = whole.ops.dropLast(added.ops.count)
         scope.show(identity)
         defer {
+            scope.forcedWrites = []
             whole.ops.replaceSubrange(whole.added.indices, with: scope.request.ops)
             scope.request = whole
             if hook == .admitMutate { scope.show(identity) }
@@ -367,6 +378,7 @@ package final class HookChain {
         }
         guard let outcome = outcome(of: hook, link, unclaimed) else {
             stop = Position(hook: hook, index: position, warnings: warnings)
+            if scope.notes.isPaused { return .wait(for: .otherRequests) }
             if scope.notes.waitsForProvider { return .wait(for: .provider) }
             if scope.replay.wantedLease != nil { return .wait(for: .lease) }
             return .wait(for: scope.hasReadIndex ? .appliedState : .readIndex)
@@ -396,7 +408,9 @@ package final class HookChain {
             return .failed(detail: text, summary: text, isExcused: link.isOpen)
         }
         do throws(PluginVM.Failure) {
-            let result = hook == .admitMutate ? try callAfterEarlierScripts(link) : try call(hook, link)
+            // A rule reads what earlier scripts have written, so one call is enough.
+            let mayRepeat = hook == .admitMutate && !link.plugin.manifest.ruleHooks.contains(hook)
+            let result = mayRepeat ? try callAfterEarlierScripts(link) : try call(hook, link)
             if case .stopped = result { return nil }
             if link.isOpen, link.breaker.succeeded() { link.plugin.noteSwitchedOn(hook) }
             if case .rejected = result { return try rejection(by: hook, link.vm, adding: obstacle(among: unclaimed)) }
@@ -459,6 +473,7 @@ package final class HookChain {
     }
 
     private func callScriptOrHook(_ hook: PluginHook, _ vm: PluginVM) throws(PluginVM.Failure) -> PluginVM.Return {
+        if vm.plugin.manifest.ruleHooks.contains(hook) { return try RuleRun(hook, vm, scope).run() }
         guard let script = scope.script else { return try vm.call(hook, MOONRAFT_HANDLE_REQ, MOONRAFT_HANDLE_ID) }
         scope.scriptResult = nil
         let data = LuaEncoder.encode(.text(script.function)) + LuaEncoder.encode(script.argument)

@@ -99,7 +99,9 @@ extension LoadedPlugin {
     /// The prefixes whose changes make its hook add writes, as far as its manifest and binding name them.
     private var followedPrefixes: [[UInt8]] {
         guard hooks.contains(.admitMutate), !writes.isEmpty else { return [] }
-        return derived.isEmpty ? prefixes : derived.flatMap(\.sources)
+        guard derived.isEmpty else { return derived.flatMap(\.sources) }
+        guard manifest.ruleHooks.contains(.admitMutate) else { return prefixes }
+        return (rules ?? []).filter { $0.kind == .mutate }.flatMap(\.prefixes).filter { !$0.isEmpty }
     }
 
     /// A prefix in which its hook may write keys that the other plugin follows.

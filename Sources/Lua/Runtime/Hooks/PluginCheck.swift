@@ -23,7 +23,7 @@ package enum PluginCheck {
             plugin.log(
                 .warning, "error in plugin code",
                 [
-                    ("place", "\(plugin.package.directory)/\(lintError.file):\(lintError.line)"),
+                    ("place", "\(plugin.package.location(of: lintError.file)):\(lintError.line)"),
                     ("reason", lintError.message),
                 ])
         }
@@ -58,6 +58,7 @@ package enum PluginCheck {
             if vm.leavesRecords, plugin.hooks.contains(.audit), let plan = vm.functions.records.plan {
                 plugin.leaveRecords(to: plan)
             }
+            plugin.adopt(vm.functions.context.allRules)
             try hooks(plugin, vm.hookNames)
             for hook in HookSet.scripts.hooks {
                 try scripts(plugin, hook.name + "s", declared: plugin.manifest.scripts(hook), vm.scriptNames(hook))
@@ -70,6 +71,11 @@ package enum PluginCheck {
     ) throws(PluginError) {
         guard let name = Set(declared).symmetricDifference(found).min() else { return }
         let entry = plugin.manifest.entry
+        guard !plugin.package.isOneFile else {
+            throw PluginError(
+                file: plugin.package.directory,
+                message: "\(field).\(name) must be both in declare and in the table that the file returns")
+        }
         throw PluginError(
             file: "\(plugin.package.directory)/\(PluginManifest.fileName)",
             message: found.contains(name)
@@ -79,7 +85,7 @@ package enum PluginCheck {
 
     private static func hooks(_ plugin: LoadedPlugin, _ names: [String]) throws(PluginError) {
         let file = "\(plugin.package.directory)/\(PluginManifest.fileName)"
-        let declared = plugin.manifest.hooks.subtracting(.scripts).hooks.map(\.name)
+        let declared = plugin.manifest.hooks.subtracting([.scripts, plugin.manifest.ruleHooks]).hooks.map(\.name)
         for name in names.sorted() where !declared.contains(name) {
             let message =
                 PluginHook(name: name) == nil
@@ -109,7 +115,7 @@ package enum PluginCheck {
             let outcome = moonraft_vm_outcome(vm).pointee
             let text = String(
                 decoding: UnsafeBufferPointer(start: outcome.text, count: outcome.text_count), as: UTF8.self)
-            throw PluginError(file: "\(package.directory)/\(file.path)", message: file.textProblem?.description ?? text)
+            throw PluginError(file: package.location(of: file.path), message: file.textProblem?.description ?? text)
         }
     }
 }

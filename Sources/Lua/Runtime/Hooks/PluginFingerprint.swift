@@ -53,7 +53,9 @@ extension LoadedPlugin {
             list("stages", self.match.stages.map { $0.map(\.rawValue) }),
             list("leader", self.match.leader.map { ["\($0)"] }),
         ]
-        let limits = PluginHook.mayOpen.map { "\(failurePolicy($0))" } + ["\(instructions) \(nanoseconds) \(memory)"]
+        let limits =
+            PluginHook.mayOpen.map { "\(failurePolicy($0))" } + ["\(instructions) \(nanoseconds) \(memory)"]
+            + (binding.toleratesExisting ? ["tolerant"] : [])
         let aspects = [
             ("mode", mode.rawValue), ("order", "\(order)"),
             (

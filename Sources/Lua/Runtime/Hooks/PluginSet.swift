@@ -389,5 +389,5 @@ package final class PluginSet: Sendable {
 
 extension PluginBinding {
     /// The directory of the package, for a binding in a member's file.
-    package func directory(in folder: String) -> String { path ?? "\(folder)/\(name)" }
+    package func directory(in folder: String) -> String { path ?? PluginPackage.path(of: name, in: folder) }
 }

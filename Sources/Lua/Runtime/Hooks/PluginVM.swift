@@ -47,7 +47,7 @@ final class PluginVM {
 
     /// Statistics of the last call.
     private(set) var lastInstructions: UInt64 = 0
-    private(set) var lastNanoseconds: UInt64 = 0
+    var lastNanoseconds: UInt64 = 0
     /// The message and code of the last rejection.
     private(set) var rejectionMessage = ""
     private(set) var rejectionCode: [UInt8] = []
@@ -87,7 +87,9 @@ final class PluginVM {
         }
     }
 
-    private func buildNow() throws(Failure) {
+    /// Creates the VM and runs the entry file, but not `init`.
+    @discardableResult
+    func load() throws(Failure) -> OpaquePointer {
         functions.reset()
         let table = HostFunctionTable.make(for: plugin.manifest.capabilities)
         defer { table.deallocate() }
@@ -131,12 +133,18 @@ final class PluginVM {
             moonraft_vm_load(created, plugin.package.chunk(record), $0.baseAddress, $0.count, 0, budget)
         }
         if status != MOONRAFT_OK.int32 { throw failure(status) }
+        return created
+    }
+
+    private func buildNow() throws(Failure) {
+        let created = try load()
+        let budget = plugin.budget(.initialize)
         leavesRecords = moonraft_vm_leaves(created, PluginHook.audit.rawValue) != 0
         leavesChanges = moonraft_vm_leaves(created, PluginHook.onEvent.rawValue) != 0
         if moonraft_vm_has_hook(created, PluginHook.initialize.rawValue) != 0 {
             let status = plugin.configuration.withUnsafeBufferPointer {
                 moonraft_vm_call(
-                    created, PluginHook.initialize.rawValue, nil, 0, 0, $0.baseAddress, $0.count, budget)
+                    created, PluginHook.initialize.rawValue, nil, 0, 0, $0.baseAddress, $0.count, 0, budget)
             }
             if status != MOONRAFT_OK.int32 { throw failure(status) }
             if moonraft_vm_outcome(created).pointee.verdict == 1 {
@@ -147,10 +155,18 @@ final class PluginVM {
                     rejectsConfiguration: true)
             }
         }
+        // Requests are selected by the rules that the check has found.
+        if let checked = plugin.rules, checked != functions.context.allRules {
+            throw Failure(kind: .lua, message: "the plugin must register the same rules each time that it loads")
+        }
         plugin.shared.memory(moonraft_vm_memory(created), of: counters)
     }
 
     private func setGlobals(_ vm: OpaquePointer) throws(Failure) {
+        var prelude = RulePrelude.source
+        let unlimited = moonraft_budget(instructions: .max / 2, nanoseconds: 10_000_000_000)
+        let status = prelude.withUTF8 { moonraft_vm_prelude(vm, "=rules", "rule", $0.baseAddress, $0.count, unlimited) }
+        if status != MOONRAFT_OK.int32 { throw failure(status) }
         let about = PluginField.allCases.map { ($0.rawValue, LuaValue.text(value(of: $0))) }
         try setGlobal(vm, "plugin", LuaEncoder.encode(.table(about)))
         if plugin.manifest.capabilities.contains(.metrics) {
@@ -215,23 +231,18 @@ final class PluginVM {
 
     /// Runs a hook. After a rejection, ``rejectionMessage`` and ``rejectionCode`` have its message and code.
     ///
+    /// - Parameter rule: a function that runs in place of the hook, and the size of its change.
     /// - Throws: why the call failed. The failure is counted, and a VM that exceeded a budget is destroyed.
     func call(
-        _ hook: PluginHook, _ object1: Int = 0, _ object2: Int = 0, data: [UInt8]? = nil
+        _ hook: PluginHook, _ object1: Int = 0, _ object2: Int = 0, data: [UInt8]? = nil,
+        rule: (function: Int32, bytes: Int)? = nil
     ) throws(Failure) -> Return {
-        if handle == nil {
-            do {
-                try build()
-            } catch {
-                counters.called(hook, nanoseconds: 0, slow: false, failure: error.kind)
-                throw Failure(kind: error.kind, message: error.message, isBuild: true)
-            }
-        }
+        if handle == nil { try build(for: hook) }
         guard let handle else { throw Failure(kind: .lua, message: "no VM") }
         if LoadedPlugin.cacheable.contains(hook), scope.circumstances == nil, lookUpCache(hook) { return .accepted }
         functions.tokens.beginCall()
         let isAboutRequest = object1 == MOONRAFT_HANDLE_REQ || object1 == MOONRAFT_HANDLE_REC || hook == .procedure
-        let requestBytes = isAboutRequest ? scope.requestBytes : 0
+        let requestBytes = rule?.bytes ?? (isAboutRequest ? scope.requestBytes : 0)
         let budget = plugin.budget(hook, requestBytes: requestBytes)
         let status: Int32
         functions.mayStop = !scope.hasReadIndex && mayRunAgain && HookSet([.request, .scripts]).contains(hook)
@@ -240,10 +251,12 @@ final class PluginVM {
         if let data {
             status = data.withUnsafeBufferPointer {
                 moonraft_vm_call(
-                    handle, hook.rawValue, scope.view, object1.int32, object2.int32, $0.baseAddress, $0.count, budget)
+                    handle, hook.rawValue, scope.view, object1.int32, object2.int32, $0.baseAddress, $0.count,
+                    rule?.function ?? 0, budget)
             }
         } else {
-            status = moonraft_vm_call(handle, hook.rawValue, scope.view, object1.int32, object2.int32, nil, 0, budget)
+            status = moonraft_vm_call(
+                handle, hook.rawValue, scope.view, object1.int32, object2.int32, nil, 0, 0, budget)
         }
         if status == MOONRAFT_STOPPED.int32 { return .stopped }
         let outcome = moonraft_vm_outcome(handle).pointee
@@ -279,6 +292,31 @@ final class PluginVM {
             ] + (failure.traceback.count > 1 ? [("traceback", failure.traceback.joined(separator: " < "))] : []))
         throw failure
     }
+
+    private func build(for hook: PluginHook) throws(Failure) {
+        do {
+            try build()
+        } catch {
+            counters.called(hook, nanoseconds: 0, slow: false, failure: error.kind)
+            throw Failure(kind: error.kind, message: error.message, isBuild: true)
+        }
+    }
+
+    /// The rules that run in place of a hook.
+    func rules(for hook: PluginHook) throws(Failure) -> RuleList {
+        if handle == nil { try build(for: hook) }
+        return functions.context.rules[hook] ?? RuleList()
+    }
+
+    /// Rejects in the name of the plugin.
+    func reject(_ message: String, code: [UInt8] = []) -> Return {
+        rejectionMessage = message
+        rejectionCode = code
+        return .rejected
+    }
+
+    /// ``rejectionMessage``, or a word in its place.
+    var reason: String { rejectionMessage.isEmpty ? "denied" : rejectionMessage }
 
     /// Runs a function of a format with encoded arguments, and returns its first two results. The VM must be built.
     func callFormat(_ function: Int32, _ arguments: [UInt8]) throws(Failure) -> (LuaValue, LuaValue) {

@@ -11,6 +11,8 @@ struct LuaVocabulary {
     private let modules: [String]
     private let libraryNames: [String]
     private let hooks: HookSet
+    /// Where the plugin says what it may do.
+    private let declaration: String
     let config: LuaShape
 
     init(_ manifest: PluginManifest, _ package: PluginPackage) {
@@ -19,7 +21,8 @@ struct LuaVocabulary {
         isLibrary = manifest.isLibrary
         libraryNames = manifest.libraries
         metrics = manifest.metrics
-        hooks = manifest.hooks.subtracting(.scripts)
+        hooks = manifest.hooks.subtracting([.scripts, manifest.ruleHooks])
+        declaration = package.isOneFile ? "declare" : PluginManifest.fileName
         packageName = package.name
         modules = package.modules.map(\.module)
         config = .fields(manifest.config.map { ($0.name, LuaShape($0.schema)) })
@@ -49,7 +52,7 @@ struct LuaVocabulary {
         "os": ["clock", "date", "time"],
     ]
     private static let functions = Dictionary(
-        grouping: HostFunction.allCases.map(\.definition).filter { !$0.isDriver }, by: \.module)
+        grouping: HostFunction.allCases.map(\.definition).filter { $0.isPublic && !$0.isDriver }, by: \.module)
 
     private static let eventTypes = [
         "put", "delete", "gap", "compact", "lease_grant", "lease_revoke", "lease_expire", "leader", "member", "alarm",
@@ -119,11 +122,11 @@ struct LuaVocabulary {
         if name == "metric" {
             // A library uses the metrics of the plugin that requires it.
             if isLibrary { return (.unknown, nil) }
-            return (.metrics, capabilities.contains(.metrics) ? nil : Self.needs(.metrics, "metric"))
+            return (.metrics, capabilities.contains(.metrics) ? nil : needs(.metrics, "metric"))
         }
         if name == "plugin" { return (Self.shape(ofType: TableType.plugin.name), nil) }
         if Self.libraries[name] != nil || Self.functions[name] != nil { return (.module(name), nil) }
-        if Self.globals.contains(name) { return (.function("", name), nil) }
+        if Self.globals.contains(name) || name == "declare" { return (.function("", name), nil) }
         if LuaDialects.removed.contains(name) { return (.unknown, "plugins do not have \(name)") }
         let known =
             Self.globals + Array(Self.libraries.keys) + Self.functions.keys.filter { !$0.hasPrefix(":") } + locals
@@ -135,14 +138,14 @@ struct LuaVocabulary {
         name == "metric" || name == "plugin" || (functions[name] != nil && libraries[name] == nil)
     }
 
-    private static func needs(_ capability: PluginCapability, _ name: String) -> String {
+    private func needs(_ capability: PluginCapability, _ name: String) -> String {
         if capability == .providers {
-            return "\(name) needs the provider's name in plugin.toml: providers = [\"NAME\"]"
+            return "\(name) needs the provider's name in \(declaration): providers = [\"NAME\"]"
         }
         if capability == .kvWrite {
-            return "\(name) needs writes in plugin.toml: the prefixes that the plugin may write"
+            return "\(name) needs writes in \(declaration): the prefixes that the plugin may write"
         }
-        return "\(name) needs the capability \"\(capability.rawValue)\"; add it to capabilities in plugin.toml"
+        return "\(name) needs the capability \"\(capability.rawValue)\"; add it to capabilities in \(declaration)"
     }
 
     /// `owner.name`
@@ -191,7 +194,7 @@ struct LuaVocabulary {
         }
         var problem: String?
         if let capability = function.capability, !capabilities.permits(capability) {
-            problem = Self.needs(capability, full)
+            problem = needs(capability, full)
         } else if let hook, function.phases.isDisjoint(with: hook), isCalled || module != "hook" {
             // `M.audit = hook.records` calls nothing.
             problem = "\(full) cannot be called here; it may be called \(function.places)"
@@ -223,7 +226,7 @@ struct LuaVocabulary {
         case .object(let kind):
             if let function = Self.functions[":" + kind]?.first(where: { $0.name == name }) {
                 if let capability = function.capability, !capabilities.permits(capability) {
-                    return (.unknown, Self.needs(capability, "\(kind):\(name)"))
+                    return (.unknown, needs(capability, "\(kind):\(name)"))
                 }
                 guard let hook, function.phases.isDisjoint(with: hook) else { return (.unknown, nil) }
                 return (.unknown, "\(kind):\(name) cannot be called here; it may be called \(function.places)")

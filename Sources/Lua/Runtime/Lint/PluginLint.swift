@@ -22,8 +22,9 @@ package enum PluginLint {
     private static func findings(_ package: PluginPackage, _ manifest: PluginManifest) -> [LuaLintError] {
         let vocabulary = LuaVocabulary(manifest, package)
         return package.code.flatMap { file in
-            LuaReader.errors(
-                in: LuaSource(file, isEntry: file.path == manifest.entry && !manifest.isLibrary), vocabulary)
+            let source = LuaSource(file, isEntry: file.path == manifest.entry && !manifest.isLibrary)
+            return LuaReader.errors(in: source, vocabulary)
+                + (manifest.ruleHooks.isEmpty ? [] : RuleLint.errors(in: source))
         }
     }
 }

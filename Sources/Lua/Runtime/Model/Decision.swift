@@ -34,6 +34,8 @@ package enum Decision: Sendable, Equatable {
         case signingKeys
         /// The response of a provider. If a hook has asked for it, a new evaluation follows.
         case provider
+        /// The event loop has served other clients. The check continues where it was.
+        case otherRequests
     }
 
     package static let allow = Decision.allow(warnings: [])

@@ -27,6 +27,16 @@ package struct HookEvent: Sendable {
         self.source = source
     }
 
+    /// Of a put or a delete.
+    var cause: ChangeCause {
+        if author != nil { return .plugin }
+        switch reason {
+        case "client", "txn": return .client
+        case "lease_expired", "lease_revoked": return .lease
+        default: return ChangeCause(rawValue: reason ?? "") ?? .unknown
+        }
+    }
+
     /// - Parameter hidesValue: whether the value must not be written to a file.
     func luaValue(hidesValue: Bool) -> LuaValue {
         var pairs: [(String, LuaValue)] = [
@@ -35,6 +45,7 @@ package struct HookEvent: Sendable {
         ]
         if let kv = keyValue {
             pairs.append(("key", .string(kv.key)))
+            pairs.append(("cause", .text(cause.rawValue)))
             pairs.append(("mod_revision", .integer(kv.modRevision)))
             if type == "put" {
                 if !hidesValue { pairs.append(("value", .string(kv.value))) }

@@ -186,7 +186,7 @@ struct LuaEncoder {
         add(.integer(value))
     }
 
-    private mutating func add(string: UnsafeRawBufferPointer) {
+    mutating func add(string: UnsafeRawBufferPointer) {
         tag(MOONRAFT_STRING.int32)
         raw(UInt32(truncatingIfNeeded: string.count))
         bytes.append(contentsOf: string)

@@ -104,6 +104,8 @@ package struct PluginOp: Sendable, Equatable {
     }
 
     package var isWrite: Bool { kind == .put || kind == .deleteRange || kind == .leaseKey }
+    var changesKeys: Bool { kind == .put || kind == .deleteRange }
+    var bytes: Int { key.count + rangeEnd.count + value.count }
     package var hasValue: Bool { kind.hasValue(target) }
 
     package var interval: KeyInterval { KeyInterval(key, rangeEnd) }

@@ -10,9 +10,16 @@ package struct TableType: Sendable {
         self.fields = base + fields.map { ($0.key, $0.value) }
     }
 
-    package static let all = [plugin, pair, event, run, jobRun, kubernetesObject]
+    package static let all = [plugin, change, side, pair, event, run, jobRun, kubernetesObject]
 
     static let plugin = TableType("plugin", [:], extending: PluginField.allCases.map { ($0.rawValue, $0.luaType) })
+    static let change = TableType(
+        "change",
+        [
+            "key": "string", "old": "moonraft.side?", "new": "moonraft.side?", "author": "moonraft.id",
+            "cause": ChangeCause.allCases.map { "\"\($0)\"" }.joined(separator: "|"), "revision": "integer?",
+        ])
+    static let side = TableType("side", ["value": "string", "json": "any", "lease": "integer"])
     static let pair = TableType(
         "kv",
         [
@@ -23,7 +30,7 @@ package struct TableType: Sendable {
         "event",
         [
             "type": "string", "id": "string", "revision": "integer", "sub": "integer", "time": "number",
-            "source": "string", "reason": "string?", "author": "string?", "fields": "table?",
+            "source": "string", "cause": "string?", "reason": "string?", "author": "string?", "fields": "table?",
         ], extending: pair.fields.map { ($0.name, $0.luaType + "?") })
     static let run = TableType("run", ["time": "number", "step": "integer", "cursor": "string?", "version": "string?"])
     static let jobRun = TableType(

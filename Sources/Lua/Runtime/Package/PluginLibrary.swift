@@ -36,7 +36,8 @@ extension PluginPackage {
     /// Reads the package with this name from the directory beside its own.
     package func sibling(_ other: String) throws(PluginError) -> PluginPackage {
         guard PluginName.isValid(other) else { throw PluginError(message: "\"\(other)\": \(PluginName.rule)") }
-        let parent = directory.hasSuffix(name) ? String(directory.dropLast(name.count)) : directory + "/../"
-        return try PluginPackage(directory: parent + other)
+        let own = [name, name + ".lua"].first(where: directory.hasSuffix)
+        let parent = own.map { String(directory.dropLast($0.count)) } ?? directory + "/../"
+        return try PluginPackage(directory: Self.path(of: other, in: parent.isEmpty ? "." : String(parent.dropLast())))
     }
 }

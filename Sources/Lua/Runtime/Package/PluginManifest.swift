@@ -37,6 +37,8 @@ package struct PluginManifest: Sendable {
     package let summary: String
     package let entry: String
     package let hooks: HookSet
+    /// Those of ``hooks`` in whose place it has rules.
+    package let ruleHooks: HookSet
     package let capabilities: Set<PluginCapability>
     package let priority: Int
     package let isCritical: Bool
@@ -75,6 +77,10 @@ package struct PluginManifest: Sendable {
     ///
     /// - Throws: the first error with its location.
     package init(_ package: PluginPackage) throws(PluginError) {
+        if package.isOneFile {
+            try self.init(package, declaring: try PluginFile.manifest(of: package))
+            return
+        }
         let path = "\(package.directory)/\(Self.fileName)"
         guard let file = package.file(Self.fileName) else { throw PluginError(file: path, message: "no such file") }
         let text: String
@@ -83,6 +89,22 @@ package struct PluginManifest: Sendable {
             try self.init(try TOMLDocument.parse(text: text, file: path), package: package)
         } catch {
             throw PluginError(error)
+        }
+    }
+
+    /// - Parameter text: stands for the `declare` of a plugin in one file, so its lines mean nothing to the author.
+    init(_ package: PluginPackage, declaring text: String) throws(PluginError) {
+        do {
+            try self.init(try TOMLDocument.parse(text: text, file: ""), package: package)
+        } catch {
+            throw PluginError(file: package.directory, message: error.message)
+        }
+    }
+
+    /// The hooks and the kinds of rules, as the manifest lists them.
+    package var hookNames: [String] {
+        hooks.subtracting(.scripts).hooks.map { hook in
+            Rule.Kind.allCases.first { $0.hook == hook && ruleHooks.contains(hook) }?.rawValue ?? hook.name
         }
     }
 
@@ -126,6 +148,8 @@ package struct PluginManifest: Sendable {
             procedures.isEmpty ? [] : .procedure, timers.isEmpty ? [] : .timer, jobs.isEmpty ? [] : .job,
         ]
         hooks = isLibrary ? [] : try Self.hooks(reader, besides: scripts)
+        let names = try reader.strings("hooks") ?? []
+        ruleHooks = HookSet(names.compactMap { Rule.Kind(rawValue: $0.text)?.hook.set })
         writes = try reader.strings("writes")?.map { Array($0.text.utf8) } ?? []
         config = try Self.entries(reader, "config") { name, table throws(ConfigurationError) in
             (name, try ConfigSchema.parse(table))
@@ -134,6 +158,7 @@ package struct PluginManifest: Sendable {
         let addsWrites = writes.count + derived.count > 0
         providers = try Self.providers(reader)
         let listed = try Self.capabilities(reader).union(providers.isEmpty ? [] : [.providers])
+            .union(ruleHooks.isEmpty ? [] : [.kvRead])
         if !addsWrites && listed.contains(.kvWrite) {
             throw reader.error("capabilities", "\"kv.write\" needs writes, the prefixes that the plugin may write")
         }
@@ -141,6 +166,7 @@ package struct PluginManifest: Sendable {
         switch try reader.string("reads") {
         case nil: tracksReads = addsWrites || listed.contains(.kvRead)
         case "tracked"?: tracksReads = true
+        case "untracked"? where !ruleHooks.isEmpty: throw reader.error("reads", "the reads of rules are always tracked")
         case "untracked"?: tracksReads = false
         case let other?: throw reader.error("reads", "expected \"tracked\" or \"untracked\", found \"\(other)\"")
         }
@@ -241,9 +267,12 @@ package struct PluginManifest: Sendable {
         guard let names = try reader.strings("hooks") ?? (scripts.isEmpty ? nil : []) else {
             throw ConfigurationError(location: reader.table.location, message: "hooks is missing")
         }
+        for kind in Rule.Kind.allCases where Set(names.map(\.text)).isSuperset(of: [kind.rawValue, kind.hook.name]) {
+            throw reader.error("hooks", "a plugin has either \(kind.rawValue) or \(kind.hook.name), not both")
+        }
         var hooks = scripts
         for (name, location) in names {
-            guard let hook = PluginHook(name: name) else {
+            guard let hook = PluginHook(name: name) ?? Rule.Kind(rawValue: name)?.hook else {
                 let hint = suggestion(name, PluginHook.ofEntryTable.map(\.name)) { "\"\($0)\"" }
                 throw ConfigurationError(
                     location: location, message: "hooks: \"\(name)\" is not a hook\(hint)")

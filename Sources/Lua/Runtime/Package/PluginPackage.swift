@@ -29,8 +29,10 @@ package final class PluginPackage: Sendable {
     package static let maxLuaBytes = 1 << 20
     package static let maxBytes = 4 << 20
     private static let maxDepth = 6
+    private static let luaSuffix = ".lua"
 
     package let name: String
+    /// Where it was read from. For a plugin in one file, that file.
     package let directory: String
     /// Sorted by the bytes of their paths.
     package let files: [File]
@@ -39,11 +41,19 @@ package final class PluginPackage: Sendable {
     /// The version of the Kubernetes volume from which the files were read; nil for any other source.
     package let volume: ProjectedVolume?
 
-    /// Reads the directory at `directory`.
+    /// Reads the directory at `directory`, or the file if that ends in `.lua`.
     ///
     /// - Throws: the first file that cannot be part of a package, because it is a link, a special file, too large or
     ///   badly named.
     package init(directory: String) throws(PluginError) {
+        if directory.hasSuffix(Self.luaSuffix) {
+            self.directory = directory
+            name = String(directory.split(separator: "/").last?.dropLast(Self.luaSuffix.count) ?? "")
+            volume = nil
+            files = try Self.files(ofPlugin: name, in: directory)
+            digest = Self.digest(files)
+            return
+        }
         var trimmed = directory
         while trimmed.count > 1 && trimmed.hasSuffix("/") { trimmed.removeLast() }
         self.directory = trimmed
@@ -85,6 +95,47 @@ package final class PluginPackage: Sendable {
         digest = Self.digest(self.files)
     }
 
+    /// `NAME.lua`, and `NAME_test.lua` if it lies beside it.
+    private static func files(ofPlugin name: String, in path: String) throws(PluginError) -> [File] {
+        guard PluginName.isValid(name) else {
+            throw PluginError(file: path, message: "\"\(name)\" is not a plugin name; \(PluginName.rule)")
+        }
+        let tests = path.dropLast(luaSuffix.count) + "_test.lua"
+        var reader = Reader(root: path)
+        for (source, target) in [(path, name + luaSuffix), (String(tests), "tests/\(name)_test.lua")] {
+            let descriptor = open(source, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
+            if descriptor < 0, errno == ENOENT, source != path { continue }
+            guard descriptor >= 0 else { throw PluginError(file: source, message: FileReading.reason(errno)) }
+            defer { close(descriptor) }
+            let bytes: [UInt8]
+            do {
+                bytes = try FileReading.read(descriptor: descriptor, maximum: maxFileBytes)
+            } catch {
+                throw PluginError(file: source, message: error.message)
+            }
+            try reader.add(path: target, bytes: bytes)
+        }
+        return reader.files.sorted { $0.path.utf8.lexicographicallyPrecedes($1.path.utf8) }
+    }
+
+    /// Whether it is a Lua file without a manifest, perhaps with tests.
+    package var isOneFile: Bool {
+        file(name + Self.luaSuffix) != nil && files.count { !$0.path.hasPrefix("tests/") } == 1
+    }
+
+    /// The path of one of its files, for messages.
+    package func location(of path: String) -> String {
+        guard directory.hasSuffix(Self.luaSuffix) else { return "\(directory)/\(path)" }
+        return "\(directory.dropLast(name.count + Self.luaSuffix.count))\(path.trimmingPrefix("tests/"))"
+    }
+
+    /// The path of the package with a name: its directory, or else its file.
+    package static func path(of name: String, in folder: String) -> String {
+        let directory = "\(folder)/\(name)"
+        return access(directory, F_OK) != 0 && access(directory + luaSuffix, F_OK) == 0
+            ? directory + luaSuffix : directory
+    }
+
     package func file(_ path: String) -> File? { files.first { $0.path == path } }
 
     /// The Lua files that are not tests.
@@ -114,7 +165,7 @@ package final class PluginPackage: Sendable {
     }
 
     /// The name of a file in Lua's error messages: the package and the path.
-    package func chunk(_ file: File) -> String { "@\(name)/\(file.path)" }
+    package func chunk(_ file: File) -> String { isOneFile ? "@\(file.path)" : "@\(name)/\(file.path)" }
 
     private struct Reader {
         let root: String

@@ -5,10 +5,19 @@ struct Overlay {
     typealias Page = (keys: [PluginKeyValue], more: Bool)
 
     /// Nil for a deleted key.
-    private var pairs: [[UInt8]: PluginKeyValue?] = [:]
+    private(set) var pairs: [[UInt8]: PluginKeyValue?] = [:]
     private var deleted: [KeyInterval] = []
 
     var isEmpty: Bool { pairs.isEmpty && deleted.isEmpty }
+
+    /// No two of these overlap.
+    var deletedRanges: [KeyInterval] {
+        deleted.filter { !$0.isEmpty }.sorted { $0.from.lexicographicallyPrecedes($1.from) }.reduce(into: []) {
+            ranges, next in
+            guard let last = ranges.last, last.overlaps(next) else { return ranges.append(next) }
+            ranges[ranges.count - 1] = last.joined(with: next)
+        }
+    }
 
     mutating func put(_ pair: PluginKeyValue) { pairs[pair.key] = pair }
 

@@ -11,6 +11,8 @@ struct TrackedStore {
         case tooManyReads
         case rangeTooWide
         case compareTooWide
+        /// The script needs the revisions of keys that its request writes.
+        case hasNoRevisions
         /// The script has asked for a revision that the store does not have.
         case noSuchRevision
     }
@@ -28,6 +30,8 @@ struct TrackedStore {
     var pending: PendingWrites?
     /// The operations of the request.
     let ops: [PluginOp]
+    /// For a rule: the writes of the request, which lie below ``ownWrites``.
+    var requestWrites: RequestWrites?
     /// The writes of this request that the script sees, in their order.
     var ownWrites: [PluginOp] { didSet { ownIndex = nil } }
     /// Nil if there are few of them.
@@ -48,6 +52,7 @@ struct TrackedStore {
         var store = untracked
         store.pastRevision = revision
         store.ownWrites = []
+        store.requestWrites = nil
         return store
     }
 
@@ -63,7 +68,7 @@ struct TrackedStore {
     // MARK: Pairs
 
     func get(_ key: [UInt8]) throws(Failure) -> PluginKeyValue? {
-        if reads == nil && ownWrites.isEmpty && pastRevision == nil { return store.get(key) }
+        if reads == nil && ownWrites.isEmpty && requestWrites == nil && pastRevision == nil { return store.get(key) }
         return try range(key, [], limit: 1, keysOnly: false, maxBytes: .max).keys.first
     }
 
@@ -71,18 +76,36 @@ struct TrackedStore {
         throws(Failure) -> Overlay.Page
     {
         let interval = KeyInterval(key, end)
-        var own = Overlay()
-        for op in try ownWrites(in: interval, isOneKey: end.isEmpty) {
-            if op.kind == .put {
-                own.put(try pair(after: op))
-            } else {
-                own.delete(op.key, op.rangeEnd)
-            }
-        }
-        return try own.read(from: key, limit: limit, maxBytes: maxBytes) { from, limit throws(Failure) in
+        return try overlay(of: interval, isOneKey: end.isEmpty).read(from: key, limit: limit, maxBytes: maxBytes) {
+            from, limit throws(Failure) in
             guard interval.contains(from) else { return ([], false) }
             return try before(from, end, limit: limit, keysOnly: keysOnly, maxBytes: maxBytes)
         }
+    }
+
+    /// All keys of an interval before the request, as one tracked read.
+    func allKeys(in interval: KeyInterval, limit: Int) throws(Failure) -> [[UInt8]] {
+        let (key, end) = (interval.from, interval.rangeEnd)
+        let pairs = try settled(key, end) {
+            store.range(key, end, limit: limit + 1, maxBytes: .max, keysOnly: true).keys
+        }
+        guard pairs.count <= limit else { throw .rangeTooWide }
+        try track(key, end, .unchanged(keys: pairs.count, since: revision))
+        return pairs.map(\.key)
+    }
+
+    private func overlay(of interval: KeyInterval, isOneKey: Bool) throws(Failure) -> Overlay {
+        var overlay = Overlay()
+        var writes: [PluginOp] = []
+        for op in requestWrites?.writes(in: interval) ?? [] where try runs(op.path) { writes.append(op) }
+        for op in try writes + ownWrites(in: interval, isOneKey: isOneKey) {
+            if op.kind == .put {
+                overlay.put(try pair(after: op))
+            } else {
+                overlay.delete(op.key, op.rangeEnd)
+            }
+        }
+        return overlay
     }
 
     /// The own writes that run and touch an interval. For one key, only the last one counts.
@@ -148,15 +171,58 @@ struct TrackedStore {
         return page
     }
 
-    // MARK: Whole ranges. These describe the store before the request.
+    // MARK: Whole ranges. For a hook, these describe the store before the request.
 
     func count(_ key: [UInt8], _ end: [UInt8], limit: Int) throws(Failure) -> Int {
+        if let after = try totalAfterRequest(KeyInterval(key, end), countsBytes: false) {
+            return min(after.keys, limit)
+        }
+        return try countBefore(key, end, limit: limit)
+    }
+
+    func total(_ key: [UInt8], _ end: [UInt8]) throws(Failure) -> LiveTotal {
+        if let after = try totalAfterRequest(KeyInterval(key, end), countsBytes: true) { return after }
+        return try totalBefore(key, end)
+    }
+
+    /// Nil unless a rule asks, and the request writes there.
+    private func totalAfterRequest(_ interval: KeyInterval, countsBytes: Bool) throws(Failure) -> LiveTotal? {
+        guard let requestWrites else { return nil }
+        let question = RequestWrites.Question(interval: interval, countsBytes: countsBytes)
+        let isCommon = ownWrites.isEmpty && reader != nil
+        if isCommon, let known = requestWrites.totals[question] { return known }
+        let overlay = try overlay(of: interval, isOneKey: false)
+        if overlay.isEmpty { return nil }
+        var total = LiveTotal()
+        func add(_ sign: Int, range: KeyInterval) throws(Failure) {
+            let (key, end) = (range.from, range.rangeEnd)
+            let part = try countsBytes ? totalBefore(key, end) : LiveTotal(keys: countBefore(key, end, limit: .max))
+            total.keys += sign * part.keys
+            total.bytes += sign * part.bytes
+        }
+        func add(_ sign: Int, pair: PluginKeyValue) {
+            total.keys += sign
+            total.bytes += sign * (pair.key.count + pair.value.count)
+        }
+        try add(1, range: interval)
+        let gone = overlay.deletedRanges.compactMap(interval.intersection)
+        for range in gone { try add(-1, range: range) }
+        for (key, new) in overlay.pairs {
+            if let new { add(1, pair: new) }
+            if gone.contains(where: { $0.contains(key) }) { continue }
+            for old in try before(key, [], limit: 1, keysOnly: !countsBytes, maxBytes: .max).keys { add(-1, pair: old) }
+        }
+        if isCommon { requestWrites.totals[question] = total }
+        return total
+    }
+
+    private func countBefore(_ key: [UInt8], _ end: [UInt8], limit: Int) throws(Failure) -> Int {
         let count = try settled(key, end) { store.count(key, end, limit: limit) }
         try track(key, end, count < limit ? .keys(count) : .keysAtLeast(count))
         return count
     }
 
-    func total(_ key: [UInt8], _ end: [UInt8]) throws(Failure) -> LiveTotal {
+    private func totalBefore(_ key: [UInt8], _ end: [UInt8]) throws(Failure) -> LiveTotal {
         let total = try settled(key, end) { store.total(key, end) }
         try track(key, end, .size(keys: total.keys, bytes: total.bytes))
         return total
@@ -166,6 +232,9 @@ struct TrackedStore {
     func first(_ key: [UInt8], _ end: [UInt8], of keys: Int, by order: PluginOrder, descending: Bool)
         throws(Failure) -> PluginKeyValue?
     {
+        if requestWrites != nil, try !overlay(of: KeyInterval(key, end), isOneKey: false).isEmpty {
+            throw .hasNoRevisions
+        }
         try track(key, end, .unchanged(keys: keys, since: revision))
         return try settled(key, end) { store.first(key, end, by: order, descending: descending) }
     }

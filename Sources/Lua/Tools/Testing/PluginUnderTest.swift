@@ -126,7 +126,7 @@ final class PluginUnderTest {
         table.items?.enumerated().map { (Int64($0 + 1), $1) } ?? (table.pairs ?? []).map { ($0.key.integer, $0.value) }
     }
 
-    private static let bindingValues = ["id", "mode", "order", "allow_relax"]
+    private static let bindingValues = ["id", "mode", "order", "allow_relax", "tolerate_existing"]
     private static let bindingTables = ["config", "match", "failure", "budget"]
 
     /// The bindings of the option `with`.

@@ -65,7 +65,9 @@ final class TestDriver {
         guard let vm = moonraft_vm_create(&options) else { return failed("out of memory") }
         self.vm = vm
         var prelude = TestPrelude.source
-        let status = prelude.withUTF8 { moonraft_vm_prelude(vm, "t", $0.baseAddress, $0.count, Self.budget) }
+        let status = prelude.withUTF8 {
+            moonraft_vm_prelude(vm, "=test library", "t", $0.baseAddress, $0.count, Self.budget)
+        }
         guard status == MOONRAFT_OK.int32 else { return failed("test library: \(text)") }
         let loaded = file.lua.withUnsafeBufferPointer {
             moonraft_vm_load(vm, package.chunk(file), $0.baseAddress, $0.count, 1, Self.budget)

@@ -95,7 +95,7 @@ enum {
     MOONRAFT_HANDLE_PEER,
     MOONRAFT_HANDLE_OP,
     MOONRAFT_HANDLES,
-    // A function in the options of sink.open, for moonraft_vm_call_format. Only from Lua to Swift.
+    // A rule, or a function in the options of sink.open. Only from Lua to Swift.
     MOONRAFT_HANDLE_FUNCTION,
 };
 
@@ -239,9 +239,10 @@ int32_t moonraft_vm_script_names(moonraft_vm *vm, int32_t phase);
 // the result is MOONRAFT_OK with verdict 0.
 //
 // For a procedure, a timer or a job, `data` is its name and then its argument. A procedure's argument and result are JSON text.
+// If `rule` is not 0, the function with this number runs in place of the hook.
 int32_t moonraft_vm_call(
     moonraft_vm *vm, int32_t phase, moonraft_view *view, int32_t object1, int32_t object2,
-    const uint8_t *data, size_t data_count, moonraft_budget budget);
+    const uint8_t *data, size_t data_count, int32_t rule, moonraft_budget budget);
 
 // Calls a function that this VM has passed to sink.open, with the encoded values in `data`. The outcome's `data` is an
 // array of its first two results.
@@ -261,9 +262,9 @@ int32_t moonraft_vm_test_count(const moonraft_vm *vm);
 const char *moonraft_vm_test_name(const moonraft_vm *vm, int32_t index);
 int32_t moonraft_vm_test_run(moonraft_vm *vm, int32_t index, moonraft_budget budget);
 
-// Runs a library chunk in a driver VM and makes its result a global.
+// Runs a library chunk and makes its result a global.
 int32_t moonraft_vm_prelude(
-    moonraft_vm *vm, const char *global, const uint8_t *bytes, size_t count, moonraft_budget budget);
+    moonraft_vm *vm, const char *chunk, const char *global, const uint8_t *bytes, size_t count, moonraft_budget budget);
 
 const moonraft_outcome *moonraft_vm_outcome(const moonraft_vm *vm);
 size_t moonraft_vm_memory(const moonraft_vm *vm);
@@ -284,6 +285,8 @@ void moonraft_vm_charge(moonraft_vm *vm, uint64_t instructions);
 void moonraft_vm_stop(moonraft_vm *vm);
 // Adds time that does not count against the wall-time budget.
 void moonraft_vm_extend(moonraft_vm *vm, uint64_t nanoseconds);
+// Adds to both budgets of the current call.
+void moonraft_vm_allow(moonraft_vm *vm, moonraft_budget more);
 
 // ---- view: the request or record that a hook reads; filled by Swift, read lazily by scripts ----
 

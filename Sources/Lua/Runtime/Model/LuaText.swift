@@ -1,10 +1,9 @@
-import MoonraftPluginRuntime
 import MoonraftText
 
-/// Writes Lua values as TOML and JSON, for the bindings and tokens of tests.
-enum LuaText {
+/// Writes Lua values as TOML and JSON, for `declare` and for the bindings and tokens of tests.
+package enum LuaText {
     /// Inline TOML, or nil if TOML has no such value. The schema decides whether an empty table is an array.
-    static func toml(_ value: LuaValue, _ schema: ConfigSchema? = nil) -> String? {
+    package static func toml(_ value: LuaValue, _ schema: ConfigSchema? = nil) -> String? {
         switch value {
         case .null, .jsonNull, .handle: return nil
         case .boolean(let value): return value ? "true" : "false"
@@ -41,7 +40,7 @@ enum LuaText {
         }
     }
 
-    static func json(_ value: LuaValue) -> String {
+    package static func json(_ value: LuaValue) -> String {
         switch value {
         case .null, .jsonNull, .handle: "null"
         case .boolean(let value): value ? "true" : "false"

@@ -1,0 +1,47 @@
+import MoonraftKVCodec
+import MoonraftMVCC
+
+/// All writes of a request. The reads of a rule see the store through them.
+final class RequestWrites {
+    /// The result of `kv.count` or `kv.stats`.
+    struct Question: Hashable {
+        let interval: KeyInterval
+        let countsBytes: Bool
+    }
+
+    private var ops: [PluginOp]
+    /// The positions of the writes of single keys, in the order of their keys, and those of the deletes of ranges.
+    private let singles: [Int]
+    private let ranges: [Int]
+    /// A rule may ask the same for each key of a large delete.
+    var totals: [Question: LiveTotal] = [:]
+
+    init(_ ops: [PluginOp]) {
+        self.ops = ops
+        let writes = ops.indices.filter { ops[$0].changesKeys }
+        singles = writes.filter { ops[$0].rangeEnd.isEmpty }.sorted {
+            ops[$0].key.lexicographicallyPrecedes(ops[$1].key)
+        }
+        ranges = writes.filter { !ops[$0].rangeEnd.isEmpty }
+    }
+
+    /// Those that touch an interval, in the order of the request. They include the branches that do not run.
+    func writes(in interval: KeyInterval) -> [PluginOp] {
+        var rest = singles[...]
+        while !rest.isEmpty {
+            let middle = rest.startIndex + rest.count / 2
+            let isBefore = ops[rest[middle]].key.lexicographicallyPrecedes(interval.from)
+            rest = isBefore ? rest[(middle + 1)...] : rest[..<middle]
+        }
+        let inside = singles[rest.startIndex...].prefix { interval.contains(ops[$0].key) }
+        return (inside + ranges.filter { ops[$0].touches(interval) }).sorted().map { ops[$0] }
+    }
+
+    /// Call it when a rule has edited the value of a put.
+    ///
+    /// - Parameter distance: of the put from the end of the operations.
+    func replace(_ put: PluginOp, distance: Int) {
+        ops[ops.count - distance] = put
+        totals = [:]
+    }
+}

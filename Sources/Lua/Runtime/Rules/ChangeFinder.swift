@@ -1,0 +1,74 @@
+import MoonraftKVCodec
+
+/// What a request does to one key, after all of its operations.
+struct KeyChange {
+    let key: [UInt8]
+    /// The position of the last operation that writes the key.
+    var position: Int
+    /// Whether the key is stored, and a tracked read of its range or its lease covers it.
+    var isCovered = false
+}
+
+/// Translates the operations of a request into changes of single keys. What it has to read for that is tracked, so the
+/// request commits only if these are still its changes.
+struct ChangeFinder {
+    /// The most keys that the ranges of one request may delete below the prefixes of a plugin's rules.
+    static let maxDeletedKeys = 100_000
+
+    let request: PluginRequest
+    /// The store before the request. A plain put never asks for it, and so needs no read index.
+    let store: () throws(TrackedStore.Failure) -> TrackedStore
+
+    /// In the order in which the request first writes the keys.
+    ///
+    /// - Parameter intervals: must not overlap.
+    func changes(in intervals: [KeyInterval]) throws(TrackedStore.Failure) -> [KeyChange] {
+        let ops = request.ops
+        var found: [KeyChange] = []
+        var places: [HashedKey: Int] = [:]
+        func note(_ key: [UInt8], _ position: Int, isCovered: Bool) {
+            // One operation writes no key twice.
+            if ops.count > 1, let place = places.updateValue(found.count, forKey: HashedKey(bytes: key)) {
+                places[HashedKey(bytes: key)] = place
+                found[place].position = position
+            } else {
+                found.append(KeyChange(key: key, position: position, isCovered: isCovered))
+            }
+        }
+        var branches: [Substring: Bool] = [:]
+        var room = Self.maxDeletedKeys
+        for (position, op) in ops.enumerated() where op.changesKeys && intervals.contains(where: op.touches) {
+            guard try runs(op.path, known: &branches) else { continue }
+            if op.rangeEnd.isEmpty {
+                note(op.key, position, isCovered: request.endsLease && op.author == nil)
+                continue
+            }
+            let range = op.interval
+            for place in found.indices where range.contains(found[place].key) { found[place].position = position }
+            for common in intervals.compactMap(range.intersection) {
+                let keys = try store().allKeys(in: common, limit: room)
+                room -= keys.count
+                for key in keys { note(key, position, isCovered: true) }
+            }
+        }
+        // A delete of a missing key does nothing, and a put that keeps a part of a missing key fails.
+        for place in found.indices where !found[place].isCovered {
+            let op = ops[found[place].position]
+            guard op.kind == .deleteRange || op.ignoreValue || op.ignoreLease else { continue }
+            if try store().range(found[place].key, [], limit: 1, keysOnly: true).keys.isEmpty {
+                found[place].position = -1
+            }
+        }
+        found.removeAll { $0.position < 0 }
+        return found
+    }
+
+    private func runs(_ path: String, known branches: inout [Substring: Bool]) throws(TrackedStore.Failure) -> Bool {
+        guard let end = path.lastIndex(of: ".") else { return true }
+        if let known = branches[path[..<end]] { return known }
+        let hasCompares = request.ops.contains { $0.kind == .compare }
+        let result = hasCompares ? try store().runs(path) : !path.split(separator: ".").contains("failure")
+        branches[path[..<end]] = result
+        return result
+    }
+}

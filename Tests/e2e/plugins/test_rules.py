@@ -1,0 +1,261 @@
+"""Rules get each change once, whichever way a key is written, and a plugin can be one file."""
+
+import json
+import threading
+import urllib.request
+
+import grpc
+import pytest
+
+import accounts
+from harness import Client, Server, compare, delete_op, eventually, failure, moonctl_binary, prefix_end, put_op, run, txn_op
+from plugin_files import Plugins, write_printed_files
+from procedures import call
+
+pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(300)]
+
+#: Rejects every change below /k/, and says what it has got.
+ECHO = """rule.validate("/k/", function(c)
+  local function side(s) return s and s.value .. "@" .. s.lease or "nil" end
+  if kv.get("/echo") then return false, table.concat({ c.key, side(c.old), side(c.new), c.cause }, " ") end
+end)"""
+
+
+@pytest.fixture
+def plugins(tmp_path):
+    made = Plugins(tmp_path)
+    write_printed_files("docs/plugins/rules.md", made.folder)
+    return made
+
+
+@pytest.fixture
+def start(tmp_path, plugins):
+    """start("guard", other="Lua"): a client of a member with these printed and new files."""
+    opened = []
+
+    def start(*printed, more="", **files):
+        for name, code in files.items():
+            (plugins.folder / (name + ".lua")).write_text(code)
+        bindings = "".join('[[plugin]]\nname = "%s"\n' % name for name in [*printed, *files]) + more
+        member = Server(tmp_path, config=plugins.bind(bindings), flags=accounts.FLAGS).start()
+        opened.append(member)
+        client = member.client()
+        client.member = member
+        return client
+
+    yield start
+    for member in opened:
+        member.stop()
+
+
+def reason(function, *arguments, **fields):
+    return failure(function, *arguments, **fields)[1].split(": ", 1)[1]
+
+
+def delete_prefix(client, prefix):
+    return client.delete(prefix, prefix_end(prefix), timeout=120)
+
+
+def check(plugins, code):
+    (plugins.folder / "tried.lua").write_text(code)
+    done = run([moonctl_binary(), "plugin", "check", plugins.folder / "tried.lua"], check=False)
+    return done.returncode, done.stdout + done.stderr
+
+
+def test_a_rule_gets_the_change_that_a_request_really_makes(start):
+    client = start(echo=ECHO)
+    lease = client.grant(600, ID=7).ID
+    client.put(b"/k/a", b"1", lease=lease)
+    client.put(b"/k/b", b"2")
+    client.put(b"/echo")
+    assert reason(client.put, b"/k/new", b"x") == "/k/new nil x@0 client"
+    assert reason(client.put, b"/k/b", ignore_value=True, lease=lease) == "/k/b 2@0 2@7 client"
+    assert reason(client.put, b"/k/a", b"x", ignore_lease=True) == "/k/a 1@7 x@7 client"
+    assert reason(client.delete, b"/k/b") == "/k/b 2@0 nil client"
+    assert reason(client.delete, b"/f", b"\0") == "/k/a 1@7 nil client"
+    assert reason(client.delete, b"/k/b", b"/l") == "/k/b 2@0 nil client"
+    assert reason(client.revoke, lease) == "/k/a 1@7 nil lease"
+    branches = dict(success=[put_op(b"/k/yes")], failure=[txn_op(success=[delete_op(b"/k/b")], failure=[put_op(b"/k/no")])])
+    assert reason(client.txn, [compare(b"/k/b", "VALUE", "EQUAL", b"2")], **branches) == "/k/yes nil @0 client"
+    assert reason(client.txn, [compare(b"/k/b", "VALUE", "EQUAL", b"3")], **branches) == "/k/b 2@0 nil client"
+
+    assert client.delete(b"/k/missing").deleted == 0
+    assert not client.txn([compare(b"/k/b", "VALUE", "EQUAL", b"3")], [put_op(b"/k/yes")], [put_op(b"/other")]).succeeded
+    assert client.txn(success=[delete_op(b"/echo"), put_op(b"/k/c")]).succeeded, "reads see the request"
+
+
+def test_the_first_policy_keeps_its_keys_from_leases_and_scripts(start):
+    client = start("guard", cleaner="""declare { writes = { "/prod/" } }
+        return { procedures = {
+          drop = function() kv.delete{ prefix = "/prod/" } end,
+          age = function() kv.put("/prod/color", "old", { ttl = 1 }) end } }""")
+    client.put(b"/prod/color", b"blue")
+    by_lease = "no deletes in /prod/ (the key's lease would delete it)"
+    assert reason(client.put, b"/prod/color", ignore_value=True, lease=client.grant(2).ID) == by_lease
+    assert reason(call, client, "cleaner/age") == by_lease
+    assert reason(call, client, "cleaner/drop") == "no deletes in /prod/"
+    client.put(b"/dev/color", lease=client.grant(600).ID)
+    assert client.get(b"/prod/color").value == b"blue"
+
+
+def test_counts_and_ranges_include_the_request(start):
+    client = start(sums="""rule.validate("/ask", function()
+      local keys, stats = {}, kv.stats("/n/")
+      for pair in kv.pairs{ prefix = "/n/" } do keys[#keys + 1] = pair.key:sub(4) end
+      return false, ("%s %d %d %d"):format(table.concat(keys), kv.count{ prefix = "/n/" }, stats.keys, stats.bytes)
+    end)""")
+    client.put_all([(b"/n/" + name, b"v") for name in (b"a", b"b", b"c", b"d", b"e")])
+    writes = [delete_op(b"/n/a", b"/n/c"), delete_op(b"/n/b", b"/n/d"), delete_op(b"/n/b"), put_op(b"/n/e", b"long"), put_op(b"/n/f")]
+    assert reason(client.txn, success=[put_op(b"/ask"), *writes], failure=[put_op(b"/n/z")]) == "def 3 3 17"
+
+
+def test_a_rule_edits_values_and_adds_writes_that_later_rules_see(start):
+    client = start("owners", a_check="""rule.validate("/", function(c)
+      if c.key:find("^/owners/.*bad") then return false, c.cause .. " " .. kv.get("/services/bad").value end
+    end)""")
+    client.put(b"/services/web", b'{"port":80}', lease=client.grant(2).ID)
+    assert json.loads(client.get(b"/services/web").value) == {"port": 80, "replicas": 1}
+    assert client.get(b"/owners/services/web").value == b"anonymous"
+    client.put(b"/services/db", b'{ "replicas": 3 }')
+    assert client.get(b"/services/db").value == b'{ "replicas": 3 }', "a document without an edit keeps its bytes"
+    assert reason(client.put, b"/services/bad", b"{}").startswith("plugin ")
+    eventually(lambda: client.get(b"/services/web") is None)
+    assert client.get(b"/owners/services/web") is None
+
+
+@pytest.mark.parametrize("kind, statement, error", [
+    ("validate", 'c.new.value = "x"', "only rule.mutate may edit a value"),
+    ("mutate", "c.new.lease = 5", "a rule cannot change a lease"),
+    ("mutate", "c.new = nil", "a rule cannot replace change.new"),
+    ("mutate", "return c.new.valeu", "change.new has no field 'valeu'"),
+])
+def test_an_edit_that_has_no_effect_is_an_error(start, kind, statement, error):
+    client = start(wrong='rule.%s("/k", function(c) if c.new then %s end end)' % (kind, statement))
+    assert reason(client.put, b"/k", b"v") == "policy could not be evaluated"
+    assert error in run([moonctl_binary(), *client.member.ctl_flags, "plugin", "errors"]).stdout
+
+
+def test_a_large_delete_is_judged_key_by_key_while_others_are_served(start):
+    client = start(slow="""declare { capabilities = { "store" } }
+      rule.validate("/big/", function(c)
+        if c.new then return end
+        store.incr("judged")
+        if c.old.value == "keep" then return false, "kept after " .. store.get("judged") end
+        for _ = 1, 5000 do end
+      end)
+      return { procedures = { judged = function() return store.get("judged") or 0 end } }""")
+    count = 5000
+    client.put_all([(b"/big/%05d" % number, b"keep" if number == count - 1 else b"v") for number in range(count)])
+    seen, done = set(), threading.Event()
+
+    def watch():
+        while not done.is_set():
+            seen.add(call(client, "slow/judged"))
+
+    watcher = threading.Thread(target=watch)
+    watcher.start()
+    try:
+        assert reason(delete_prefix, client, b"/big/") == "kept after %d" % count, "no key is skipped or repeated"
+    finally:
+        done.set()
+        watcher.join()
+    assert any(0 < judged < count for judged in seen), "the same connection was served meanwhile"
+    client.put(b"/big/%05d" % (count - 1), b"v")
+    assert delete_prefix(client, b"/big/").deleted == count
+
+
+@pytest.mark.release_speed
+def test_a_delete_beyond_a_limit_says_how_to_split_it(start):
+    client = start("owners", quiet='rule.validate("/big/", function() end)')
+    client.put_all([(b"/big/%06d" % number, b"") for number in range(100_001)])
+    assert "at most 100000 deleted keys; delete fewer keys at once" in reason(delete_prefix, client, b"/big/")
+    assert client.delete(b"/big/000001", b"/big0", timeout=120).deleted == 100_000
+    client.put_all([(b"/services/%04d" % number, b"{}") for number in range(1001)])
+    assert "more than 1000 writes to one request; delete fewer keys at once" in reason(delete_prefix, client, b"/services/")
+    assert client.delete(b"/services/0001", b"/services0", timeout=120).deleted == 1000
+
+
+def test_a_tolerant_binding_lets_only_old_violations_pass(start, plugins):
+    (plugins.folder / "strict.lua").write_text("""
+      rule.validate("/k/", function(c) if c.new and not c.new.json.owner then return false, "no owner" end end)
+      rule.validate("/k/", function(c) if c.new and c.new.json.debug then return false, "debug" end end)
+      rule.validate("/k/ticket", function(c) if not kv.get("/ticket") then return false, "no ticket" end end)
+      rule.validate("/k/admin", function(c) if not c.author:has_role("admin") then return false, "admins only" end end)
+      rule.validate("/k/fixed", function(c) if c.old then return false, "immutable" end end)""")
+    client = start()
+    client.put_all([(b"/k/old", b"{}"), *((b"/k/" + name, b'{"owner":1}') for name in (b"good", b"ticket", b"admin", b"fixed"))])
+    client.member.stop()
+    client = start("strict", more="tolerate_existing = true\n")
+    client.put(b"/k/old", b'{"port":1}')
+    assert reason(client.put, b"/k/old", b'{"debug":true}') == "debug"
+    assert reason(client.put, b"/k/good", b"{}") == "no owner"
+    assert reason(client.put, b"/k/new", b"{}") == "no owner"
+    for name, text in (b"ticket", "no ticket"), (b"admin", "admins only"), (b"fixed", "immutable"):
+        assert reason(client.put, b"/k/" + name, b'{"owner":2}') == text
+
+
+def test_a_script_asks_whether_its_caller_may_write(start):
+    client = start(stage="""declare { writes = { "/config/" } }
+      rule.mutate("/staged/", function(c)
+        local target = "/config/" .. c.key:sub(9)
+        if not c.author:may_write(target) then return false, "not yours" end
+        if c.new then kv.put(target, c.new.value) end
+      end)""", closed='return { authz = function(req) return req.key ~= "/config/ann/closed" end }')
+    accounts.add_user(client, "root", roles=["root"])
+    accounts.add_user(client, "ann", (accounts.BOTH, b"/staged/", b"/staged0"), (accounts.BOTH, b"/config/ann/", b"/config/ann0"))
+    client.call("Auth.AuthEnable")
+    with Client(client.member.address, accounts.bearing(accounts.token(client, "ann"))) as ann:
+        ann.put(b"/staged/ann/a", b"1")
+        assert ann.get(b"/config/ann/a").value == b"1"
+        assert reason(ann.put, b"/staged/bob/a") == reason(ann.put, b"/staged/ann/closed") == "not yours"
+
+
+def test_a_rule_observes_committed_changes_in_order(start):
+    client = start("deletes", watcher="""rule.observe("/prod/", function(c)
+      log.info("observed", { text = table.concat({ c.key, c.old and c.old.json or "-", c.new and c.new.value or "-", c.cause }, " ") })
+    end)""")
+    client.put(b"/prod/a", b"1")
+    client.put(b"/dev/a", b"1")
+    client.put(b"/prod/a", b"2", lease=client.grant(600, ID=7).ID)
+    client.revoke(7)
+
+    def observed():
+        return [json.loads(line)["text"] for line in client.member.log_text().splitlines() if '"observed"' in line]
+
+    eventually(lambda: len(observed()) == 3)
+    assert observed() == ["/prod/a - 1 client", "/prod/a 1 2 client", "/prod/a 2 - lease"]
+    with urllib.request.urlopen("http://%s/metrics" % client.member.address) as page:
+        assert 'deleted_keys_total{plugin="deletes"} 1' in page.read().decode()
+
+
+def test_the_printed_files_pass_their_check_and_tests_and_run(start, plugins):
+    for name in "guard", "drains", "owners", "deletes", "heartbeat":
+        assert ": ok" in run([moonctl_binary(), "plugin", "check", plugins.folder / (name + ".lua")]).stdout
+    assert "1 passed, 0 failed" in run([moonctl_binary(), "plugin", "test", plugins.folder / "guard.lua"]).stdout
+    client = start("drains", "heartbeat")
+    client.txn(success=[put_op(b"/drain/a"), put_op(b"/drain/b")])
+    with pytest.raises(grpc.RpcError, match="two machines"):
+        client.put(b"/drain/c")
+    client.txn(success=[put_op(b"/drain/c"), delete_op(b"/drain/a")])
+
+
+@pytest.mark.parametrize("code, problem", [
+    ('rule.validate("/a/", function(c)\n  if c.key == "/a/b" and c.new.value == "" then return false end\nend)',
+     "tried.lua:2: change.new is nil when a key is deleted"),
+    ('rule.validate("/a/", function(c)\n  if not c.new then return end\n  return c.old.value ~= ""\nend)', "change.old is nil when a key is created"),
+    ('rule.mutate("/a/", function(c) kv.put("/b", "") end)', "kv.put needs writes in declare"),
+    ('rule.validate("/a/*", function() end)', "is not a pattern"),
+    ("rule.validate(function() end)", "tried.lua:1: rule.validate takes a prefix and a function"),
+    ('declare { write = { "/b" } }\nrule.mutate("/a/", function() end)', "writes"),
+    ('rule.validate("/a/", function() end)\nreturn { admit_validate = function() end }', "not both"),
+    ("return { timers = { tick = function() end } }", "timers.tick must be both in declare"),
+    ("local unused = 1", "must return a table"),
+])
+def test_the_check_names_the_mistake_in_a_file(plugins, code, problem):
+    status, output = check(plugins, code)
+    assert status != 0 and problem in output, output
+
+
+def test_the_check_accepts_a_rule_that_knows_which_side_is_there(plugins):
+    status, output = check(plugins, 'rule.validate("/a/", function(c) if not c.new then return c.old.value ~= "x" end end)')
+    assert status == 0 and 'rule.validate "/a/"' in output, output
