@@ -19,11 +19,7 @@ extension StateMachine {
     /// Members stop at different entries before a migration. So one has applied an entry with the old release and another with
     /// this one, and they have not noted it quite alike. From the end of the old level on, their states must be equal.
     private func alignAfterMigration() {
-        // Release 0.4 did not know when a user was created. Only open streams need that, and none has outlasted the migration.
-        for var user in auth.sortedUsers {
-            user.createdAt = user.sessionsSince
-            auth.set(user)
-        }
+        auth.forgetCreations()
         plugins.storeAgain()
     }
 }

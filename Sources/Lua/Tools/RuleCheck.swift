@@ -14,7 +14,8 @@ enum RuleCheck {
             return chain.records.first { $0.verdict == .error }?.detail?.text.trimmingPrefix("lua: ").description
         }
         for prefix in prefixes.sorted(by: { $0.lexicographicallyPrecedes($1) }) {
-            let (key, value) = (prefix + "key".utf8, Array("{}".utf8))
+            let key = prefix + "key".utf8
+            let value = Array("{}".utf8)
             let put = PluginRequest(rpc: .put, ops: [PluginOp(kind: .put, key: key, value: value)])
             let inCreate = error(in: put)
             store.put(key, value)

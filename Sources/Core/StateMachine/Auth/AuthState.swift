@@ -51,6 +51,11 @@ package struct AuthState: Sendable, Equatable {
             isRoot: user.isRoot, permissions: user.roles.flatMap { roles[$0]?.permissions ?? [] })
     }
 
+    /// Release 0.4 did not know when a user was created. Only open streams need that, and none outlasts a migration.
+    mutating func forgetCreations() {
+        for (name, user) in users { users[name]?.createdAt = user.sessionsSince }
+    }
+
     mutating func removeUser(_ name: AuthName) {
         users[name] = nil
         permissionsByUser[name] = nil

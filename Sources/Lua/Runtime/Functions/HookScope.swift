@@ -57,18 +57,11 @@ package final class HookScope {
     var pending: PendingWrites?
     /// The writes of earlier scripts that the running hook sees, because it writes the same keys.
     var visibleWrites: [PluginOp] = []
-    /// The change that a rule is judging, and the writes through which it reads, once it has read.
-    var change: ShownChange?
-    var requestWrites: RequestWrites?
-    /// What the member deletes by itself, while ``request`` has only what scripts have added to that.
-    var forcedWrites: ArraySlice<PluginOp> = []
-    var judgesLargeDelete = false
-    /// Whether the request can wait while others run.
-    var mayPause = false
+    var rules = RuleScope()
     /// What the roles of the cluster allow the caller; nil if they do not restrict it.
     package var permissions: UserPermissions?
-    /// Gives other VMs with the `authz` hooks of the set, because this scope is in use; nil if it has none.
-    var authorizer: () -> HookChain? = { nil }
+    /// Asks the `authz` hooks of the set, in other VMs; nil if it has none.
+    var authorizes: ((PluginRequest, PluginIdentity) -> Bool)?
     /// The procedure, timer or job that runs, and the string that it has returned.
     var script: ScriptCall?
     var scriptResult: [UInt8]?
@@ -229,7 +222,7 @@ package final class HookScope {
 
     /// The same for a limit that a smaller request would not reach.
     func refuse(size reason: String) -> HostError {
-        refuse(judgesLargeDelete ? "\(reason); \(RuleRun.adviceToSplit)" : reason)
+        refuse(rules.judgesLargeDelete ? "\(reason); \(ChangeFinder.adviceToSplit)" : reason)
     }
 
     /// The store as the running hook reads it.
@@ -237,14 +230,16 @@ package final class HookScope {
     /// - Parameter seesRequest: whether that is after the writes of the request, as for a rule.
     func trackedStore(_ store: any PluginStoreView, for plugin: LoadedPlugin, seesRequest: Bool = false) -> TrackedStore
     {
-        if seesRequest && requestWrites == nil { requestWrites = RequestWrites(forcedWrites + request.ops) }
+        if seesRequest && rules.requestWrites == nil {
+            rules.requestWrites = RequestWrites(rules.forcedWrites + request.ops)
+        }
         if tracksReads && reads == nil { reads = ReadSet(revision: store.revision) }
         let isIndexed = visibleWrites.isEmpty && notes.added.count >= WriteIndex.minWrites
         if isIndexed { notes.addedIndex.update(notes.added) }
         return TrackedStore(
             store: store, reads: tracksReads ? reads : nil, reader: plugin.mode == .enforce ? plugin.id : nil,
             pending: tracksReads ? pending : nil, ops: request.ops,
-            requestWrites: seesRequest ? requestWrites : nil,
+            requestWrites: seesRequest ? rules.requestWrites : nil,
             ownWrites: visibleWrites.isEmpty ? notes.added : visibleWrites + notes.added,
             ownIndex: isIndexed ? notes.addedIndex : nil)
     }

@@ -50,15 +50,7 @@ extension HostFunction {
         case .logInfo: Self.log("info")
         case .logWarn: Self.log("warn")
         case .logError: Self.log("error")
-        case .ruleValidate: Self.rule("validate", "Calls the function for each key that would change. It may reject.")
-        case .ruleMutate: Self.rule("mutate", "The same before validation. It may also edit the value and add writes.")
-        case .ruleObserve: Self.rule("observe", "Calls the function after each change, at least once in the cluster.")
-        case .declare:
-            Definition(
-                "", "declare", .load, [.init("declaration", "table")],
-                "What a plugin in one file may do, and its metrics and timers, with the keys of `plugin.toml`.")
-        case .ruleRead: Definition("rule", "read", [.admitMutate, .admitValidate], [], "")
-        case .ruleEdit: Definition("rule", "edit", [.admitMutate], [], "")
+        case .ruleValidate, .ruleMutate, .ruleObserve, .declare, .ruleRead, .ruleEdit: definitionOfRule
         case .identityMayWrite:
             Definition(
                 ":id", "may_write", .tracking, [.init("key", "string")], returns: ["boolean"], needs: .kvRead,
@@ -446,12 +438,6 @@ extension HostFunction {
         Definition(
             "log", level, .everything, [.init("message", "string"), .init("fields?", "table<string, any>")],
             "Writes a line to the node's log.")
-    }
-
-    private static func rule(_ name: String, _ summary: String) -> Definition {
-        let function = "fun(change: moonraft.change): boolean?, string?, moonraft.code?"
-        return Definition(
-            "rule", name, [.load, .initialize], [.init("prefix", "string"), .init("fn", function)], summary)
     }
 
     private static func provider(_ name: String, _ body: [Parameter], _ summary: String) -> Definition {

@@ -100,7 +100,7 @@ final class HostFunctions {
         case .ruleObserve: try RuleFunctions.register(.observe, call, context)
         case .ruleRead: try RuleFunctions.read(call, context)
         case .ruleEdit: try RuleFunctions.edit(call, context)
-        case .declare: try PluginFile.declare(call, context)
+        case .declare: try RuleFunctions.declare(call, context)
         case .identityMayWrite: try PermissionFunctions.mayWrite(call, context)
         case .hookSkip: try skipHook(try call.string(0, "name"))
         case .hookCertificates: context.plugin.credentials.acceptsCertificates.store(true, ordering: .relaxed)

@@ -7,17 +7,15 @@ enum PermissionFunctions {
         _ = try call.handle(0, MOONRAFT_HANDLE_ID, "self")
         let key = try call.array(1, "key")
         guard !key.isEmpty else { throw HostError("key must not be empty") }
-        call.charge(50)
+        call.charge(scope.authorizes == nil ? 50 : 500)
         // Timers and expiries have no caller whose permissions a script could pass on.
         guard scope.identity.source != .timer, scope.identity.source != .member,
             key.withUnsafeBytes({ scope.permissions?.allows(.write, key: $0) }) != false
         else { return call.push(false) }
         let start = moonraft_monotonic_nanoseconds()
-        guard let authorizer = scope.authorizer() else { return call.push(true) }
-        // Creating its VMs is not the work of this script.
-        moonraft_vm_extend(call.vm, moonraft_monotonic_nanoseconds() - start)
-        authorizer.beginRequest()
         let put = PluginRequest(rpc: .put, ops: [PluginOp(kind: .put, key: key)])
-        call.push(authorizer.authorize(put, scope.identity).isAllowed)
+        call.push(scope.authorizes?(put, scope.identity) ?? true)
+        // Those hooks have budgets of their own, and their VMs may have had to be created.
+        moonraft_vm_extend(call.vm, min(moonraft_monotonic_nanoseconds() - start, 1_000_000_000))
     }
 }

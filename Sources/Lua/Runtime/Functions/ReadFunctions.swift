@@ -14,7 +14,8 @@ enum ReadFunctions {
         context.scope.notes.hasRead = true
         let read = try prepare(function, call, context)
         try carryOut(call, context) { () throws(TrackedStore.Failure) in
-            try read(context.scope.trackedStore(store, for: context.plugin, seesRequest: context.scope.change != nil))
+            try read(
+                context.scope.trackedStore(store, for: context.plugin, seesRequest: context.scope.rules.change != nil))
         }
     }
 

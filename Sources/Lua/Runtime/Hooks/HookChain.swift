@@ -151,12 +151,7 @@ package final class HookChain {
             let mayRunAgain = together.contains { $0.plugin.readsStore }
             for link in together { link.vm.mayRunAgain = mayRunAgain }
         }
-        guard !set.chain(.authz).isEmpty else { return }
-        var authorizer: HookChain?
-        scope.authorizer = { [unowned scope] in
-            authorizer = authorizer ?? HookChain(set, storeView: scope.storeView, isDryRun: true)
-            return authorizer
-        }
+        if !set.chain(.authz).isEmpty { scope.authorizes = SecondAuthorization(set, for: scope).allows }
     }
 
     /// Sets what `kv.*` reads, after another thread has created the VMs. It is held weakly.
@@ -175,7 +170,7 @@ package final class HookChain {
         hasReadIndex: Bool = true, pending: PendingWrites? = nil, earlier: SideEffects? = nil,
         providerCalls: ProviderCalls? = nil, mayPause: Bool = false
     ) {
-        scope.mayPause = mayPause
+        scope.rules.mayPause = mayPause
         if scope.reads != nil { scope.reads = nil }
         if set.mayEvaluateAgain {
             scope.providerCalls = providerCalls
@@ -314,10 +309,10 @@ package final class HookChain {
         let added = PluginRequest(rpc: .txn, ops: Array(whole.added))
         guard !added.ops.isEmpty, isAsked(link, added, identity, isShown: false) else { return nil }
         scope.request = added
-        scope.forcedWrites = whole.ops.dropLast(added.ops.count)
+        scope.rules.forcedWrites = whole.ops.dropLast(added.ops.count)
         scope.show(identity)
         defer {
-            scope.forcedWrites = []
+            scope.rules.forcedWrites = []
             whole.ops.replaceSubrange(whole.added.indices, with: scope.request.ops)
             scope.request = whole
             if hook == .admitMutate { scope.show(identity) }
@@ -508,17 +503,7 @@ extension HookChain {
         -> HookOutcome
     {
         let reason = vm.rejectionMessage.isEmpty ? "denied" : scope.withoutValues(vm.rejectionMessage)
-        var code = RPCCode.invalidArgument
-        if hook != .authz && !vm.rejectionCode.isEmpty {
-            let name = String(decoding: vm.rejectionCode, as: UTF8.self)
-            let codes = hook == .procedure ? RPCCode.ofProcedures : RPCCode.ofAdmissionHooks
-            guard let known = codes.first(where: { $0.luaName == name }) else {
-                throw PluginVM.Failure(
-                    kind: .result, message: "\"\(name)\" is not a code that a hook may use", isRejection: true)
-            }
-            code = known
-        }
-        return .rejected(reason: reason + note, code: code)
+        return .rejected(reason: reason + note, code: try vm.code(ofRejectionBy: hook))
     }
 
     func note(

@@ -1,4 +1,5 @@
 import CMoonraftLua
+import MoonraftBase
 
 /// One Lua VM of one binding. Confined to its owner's thread.
 ///
@@ -317,6 +318,17 @@ final class PluginVM {
 
     /// ``rejectionMessage``, or a word in its place.
     var reason: String { rejectionMessage.isEmpty ? "denied" : rejectionMessage }
+
+    /// The status of the last rejection.
+    func code(ofRejectionBy hook: PluginHook) throws(Failure) -> RPCCode {
+        if hook == .authz || rejectionCode.isEmpty { return .invalidArgument }
+        let name = String(decoding: rejectionCode, as: UTF8.self)
+        let codes = hook == .procedure ? RPCCode.ofProcedures : RPCCode.ofAdmissionHooks
+        guard let known = codes.first(where: { $0.luaName == name }) else {
+            throw Failure(kind: .result, message: "\"\(name)\" is not a code that a hook may use", isRejection: true)
+        }
+        return known
+    }
 
     /// Runs a function of a format with encoded arguments, and returns its first two results. The VM must be built.
     func callFormat(_ function: Int32, _ arguments: [UInt8]) throws(Failure) -> (LuaValue, LuaValue) {

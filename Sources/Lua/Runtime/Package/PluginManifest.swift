@@ -73,14 +73,10 @@ package struct PluginManifest: Sendable {
     package static let fileName = "plugin.toml"
     static let defaultPriority = 1000
 
-    /// Reads the manifest of a package.
+    /// Reads the `plugin.toml` of a package.
     ///
     /// - Throws: the first error with its location.
-    package init(_ package: PluginPackage) throws(PluginError) {
-        if package.isOneFile {
-            try self.init(package, declaring: try PluginFile.manifest(of: package))
-            return
-        }
+    init(fileOf package: PluginPackage) throws(PluginError) {
         let path = "\(package.directory)/\(Self.fileName)"
         guard let file = package.file(Self.fileName) else { throw PluginError(file: path, message: "no such file") }
         let text: String

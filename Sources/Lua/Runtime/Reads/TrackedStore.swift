@@ -85,7 +85,8 @@ struct TrackedStore {
 
     /// All keys of an interval before the request, as one tracked read.
     func allKeys(in interval: KeyInterval, limit: Int) throws(Failure) -> [[UInt8]] {
-        let (key, end) = (interval.from, interval.rangeEnd)
+        let key = interval.from
+        let end = interval.rangeEnd
         let pairs = try settled(key, end) {
             store.range(key, end, limit: limit + 1, maxBytes: .max, keysOnly: true).keys
         }
@@ -195,7 +196,8 @@ struct TrackedStore {
         if overlay.isEmpty { return nil }
         var total = LiveTotal()
         func add(_ sign: Int, range: KeyInterval) throws(Failure) {
-            let (key, end) = (range.from, range.rangeEnd)
+            let key = range.from
+            let end = range.rangeEnd
             let part = try countsBytes ? totalBefore(key, end) : LiveTotal(keys: countBefore(key, end, limit: .max))
             total.keys += sign * part.keys
             total.bytes += sign * part.bytes

@@ -246,8 +246,11 @@ final class Replay {
     private func shortestRange(deleting events: ArraySlice<Mvccpb_Event>, around puts: some Collection<Data>)
         async throws -> Etcdserverpb_DeleteRangeRequest
     {
-        let (first, last) = (events[events.startIndex].kv.key, events[events.endIndex - 1].kv.key)
-        var range = Etcdserverpb_DeleteRangeRequest.with { ($0.key, $0.rangeEnd) = (first, last + [0]) }
+        let first = events[events.startIndex].kv.key
+        let last = events[events.endIndex - 1].kv.key
+        var range = Etcdserverpb_DeleteRangeRequest()
+        range.key = first
+        range.rangeEnd = last + [0]
         for isStart in [true, false] {
             var lengths = 1..<(isStart ? first : last).count
             while !lengths.isEmpty {

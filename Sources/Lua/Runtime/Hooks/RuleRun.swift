@@ -8,22 +8,11 @@ import CMoonraftLua
 import MoonraftStateMachine
 import MoonraftText
 
-/// Where a paused run continues.
-struct RuleProgress {
-    let changes: [KeyChange]
-    let next: Int
-    /// Nil if no rule has edited a value.
-    let editedOps: [PluginOp]?
-    let notes: HookNotes
-    let requestWrites: RequestWrites?
-}
-
 /// The rules of one plugin for `admit_mutate` or `admit_validate`, on the request in a scope.
 struct RuleRun {
     private static let maxNanosecondsWithoutPause: UInt64 = 5_000_000
     /// A transaction of the usual size never pauses.
     private static let minChangesForPause = 129
-    static let adviceToSplit = "delete fewer keys at once, such as one part of the prefix after the other"
 
     private let hook: PluginHook
     private let vm: PluginVM
@@ -41,9 +30,9 @@ struct RuleRun {
     func run() throws(PluginVM.Failure) -> PluginVM.Return {
         let start = moonraft_monotonic_nanoseconds()
         defer {
-            scope.change = nil
-            scope.requestWrites = nil
-            scope.judgesLargeDelete = false
+            scope.rules.change = nil
+            scope.rules.requestWrites = nil
+            scope.rules.judgesLargeDelete = false
             vm.lastNanoseconds = moonraft_monotonic_nanoseconds() - start
         }
         if scope.request.hidesEndingKeys { return vm.reject(PluginRequest.tooManyEndingKeys) }
@@ -66,7 +55,8 @@ struct RuleRun {
 
     private static func reason(_ failure: TrackedStore.Failure?) -> String {
         switch failure {
-        case .rangeTooWide: "rules judge at most \(ChangeFinder.maxDeletedKeys) deleted keys; \(adviceToSplit)"
+        case .rangeTooWide:
+            "rules judge at most \(ChangeFinder.maxDeletedKeys) deleted keys; \(ChangeFinder.adviceToSplit)"
         case .tooManyReads: "rules read at most \(PluginWriteSet.maxReads) keys and ranges; split the request"
         case .compareTooWide: "rules cannot follow a compare of more than \(TrackedStore.maxRangeKeys) keys"
         default: "the store cannot be read here"
@@ -76,15 +66,15 @@ struct RuleRun {
     private func judgeAll(since start: UInt64) throws -> PluginVM.Return {
         let (changes, first) = try begin()
         let isLong = changes.count >= Self.minChangesForPause
-        scope.judgesLargeDelete = isLong && scope.request.ops[changes[0].position].kind == .deleteRange
+        scope.rules.judgesLargeDelete = isLong && scope.request.ops[changes[0].position].kind == .deleteRange
         for next in first..<changes.count {
-            if isLong, next > first, scope.mayPause, scope.hasReadIndex,
+            if isLong, next > first, scope.rules.mayPause, scope.hasReadIndex,
                 moonraft_monotonic_nanoseconds() - start > Self.maxNanosecondsWithoutPause
             {
                 scope.replay.pause(
                     at: RuleProgress(
                         changes: changes, next: next, editedOps: scope.isChanged ? scope.request.ops : nil,
-                        notes: scope.notes, requestWrites: scope.requestWrites))
+                        notes: scope.notes, requestWrites: scope.rules.requestWrites))
                 scope.notes.isPaused = true
                 return .stopped
             }
@@ -103,7 +93,7 @@ struct RuleRun {
         }
         scope.notes = progress.notes
         scope.addedBytes = (scope.request.added + progress.notes.added).reduce(0) { $0 + $1.bytes }
-        scope.requestWrites = progress.editedOps == nil ? progress.requestWrites : nil
+        scope.rules.requestWrites = progress.editedOps == nil ? progress.requestWrites : nil
         if let ops = progress.editedOps {
             scope.request.ops = ops
             scope.isChanged = true
@@ -117,13 +107,13 @@ struct RuleRun {
         let cause: ChangeCause =
             scope.request.ops[change.position].author != nil
             ? .plugin : scope.request.endsLease || scope.request.isForced ? .lease : .client
-        scope.change = ShownChange(change: change, new: isPut ? .written : .missing, cause: cause)
+        scope.rules.change = ShownChange(change: change, new: isPut ? .written : .missing, cause: cause)
         let result = try askRules(about: change.key)
         guard case .accepted = result, hook == .admitValidate, try scope.lease(of: .written, for: plugin) != 0, isPut
         else { return result }
 
         // An expiry cannot be rejected, so this is the time to ask about it.
-        scope.change = scope.change?.endOfLease
+        scope.rules.change = scope.rules.change?.endOfLease
         scope.visibleWrites = [PluginOp(kind: .deleteRange, key: change.key)]
         defer { scope.visibleWrites = [] }
         let atTheEnd = try askRules(about: change.key)
@@ -141,7 +131,7 @@ struct RuleRun {
     }
 
     private func ask(_ function: Int32) throws(PluginVM.Failure) -> PluginVM.Return {
-        guard let shown = scope.change else { preconditionFailure("a rule is asked about no change") }
+        guard let shown = scope.rules.change else { preconditionFailure("a rule is asked about no change") }
         var arguments = LuaEncoder()
         arguments.reserveCapacity(shown.change.key.count + 32)
         if shown.isKnownToLua {
@@ -152,7 +142,7 @@ struct RuleRun {
             var cause = shown.cause.rawValue
             cause.withUTF8 { arguments.add(string: UnsafeRawBufferPointer($0)) }
         }
-        scope.change?.isKnownToLua = true
+        scope.rules.change?.isKnownToLua = true
         return try vm.call(
             hook, MOONRAFT_HANDLE_ID, data: arguments.bytes,
             rule: (function, bytes: shown.change.key.count + shown.bytesRead))
@@ -163,14 +153,15 @@ struct RuleRun {
     /// Accepts an update that a rule rejects, if it rejects the stored pair for the same reason.
     private func askTolerantly(_ function: Int32) throws -> PluginVM.Return {
         let (result, isAboutPair) = try askNotingInputs(function)
-        guard case .rejected = result, isAboutPair, let sides = scope.change.map({ [$0.old, $0.new] }),
+        guard case .rejected = result, isAboutPair, let sides = scope.rules.change.map({ [$0.old, $0.new] }),
             sides.contains(.written), try scope.storedPair(for: plugin) != nil,
-            try sides[1] == .written || scope.lease(of: .stored, for: plugin) != 0, var shown = scope.change
+            try sides[1] == .written || scope.lease(of: .stored, for: plugin) != 0, var shown = scope.rules.change
         else { return result }
-        let (reason, code) = (vm.reason, vm.rejectionCode)
-        scope.change = shown.withStoredPair
+        let reason = vm.reason
+        let code = vm.rejectionCode
+        scope.rules.change = shown.withStoredPair
         shown.isKnownToLua = false
-        defer { scope.change = shown }
+        defer { scope.rules.change = shown }
         // A rule that fails on the stored pair has not rejected it for this reason.
         let before = try? askNotingInputs(function)
         if case .stopped? = before?.result { return .stopped }

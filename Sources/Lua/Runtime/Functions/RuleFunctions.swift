@@ -1,41 +1,6 @@
 import CMoonraftLua
 import MoonraftKVCodec
 
-/// The change that a rule of a request is judging.
-struct ShownChange {
-    enum Side {
-        case missing
-        /// The pair before the request, if there is one.
-        case stored
-        /// The pair after it.
-        case written
-    }
-
-    let change: KeyChange
-    var old = Side.stored
-    var new: Side
-    var cause: ChangeCause
-    /// Nil until somebody has asked.
-    var stored: PluginKeyValue??
-    /// The size of the values that rules have got. Their budgets grow with it.
-    var bytesRead = 0
-    /// Whether the rules of this VM have it already.
-    var isKnownToLua = false
-
-    /// The delete that follows when the lease of the new pair ends.
-    var endOfLease: ShownChange {
-        ShownChange(change: change, old: new, new: .missing, cause: .lease, stored: stored)
-    }
-
-    /// The same change if the key were new, and the request wrote the pair that is stored.
-    var withStoredPair: ShownChange {
-        let isPut = new == .written
-        return ShownChange(
-            change: change, old: isPut ? .missing : .stored, new: isPut ? .stored : .missing, cause: cause,
-            stored: stored)
-    }
-}
-
 /// The host's side of ``RulePrelude``.
 enum RuleFunctions {
     enum Part: Int64 { case existence, value, lease }
@@ -58,9 +23,18 @@ enum RuleFunctions {
         context.rules[kind.hook, default: RuleList()].add(rule, function: function)
     }
 
+    static func declare(_ call: HostCall, _ context: VMContext) throws(HostError) {
+        guard context.plugin.package.isOneFile else {
+            throw HostError("a directory declares this in \(PluginManifest.fileName)")
+        }
+        guard context.declaration == nil else { throw HostError("a file calls declare only once") }
+        context.declaration = call.any(0)
+        if context.stopsAtDeclaration { call.stop() }
+    }
+
     static func read(_ call: HostCall, _ context: VMContext) throws(HostError) {
         let scope = context.scope
-        guard let shown = scope.change, let part = Part(rawValue: try call.integer(1, "part")) else {
+        guard let shown = scope.rules.change, let part = Part(rawValue: try call.integer(1, "part")) else {
             throw HostError("a change is only valid during the call that received it")
         }
         let side = call.any(0) == .boolean(true) ? shown.new : shown.old
@@ -85,14 +59,14 @@ enum RuleFunctions {
     }
 
     private static func push(_ value: [UInt8], _ call: HostCall, _ context: VMContext) {
-        context.scope.change?.bytesRead += value.count
+        context.scope.rules.change?.bytesRead += value.count
         moonraft_vm_allow(call.vm, context.plugin.budget(forBytes: value.count))
         value.withUnsafeBytes { call.push($0) }
     }
 
     static func edit(_ call: HostCall, _ context: VMContext) throws(HostError) {
         let scope = context.scope
-        guard let position = scope.change?.change.position else { throw HostError("there is no change") }
+        guard let position = scope.rules.change?.change.position else { throw HostError("there is no change") }
         let value = try call.array(0, "change.new.value")
         if RequestFunctions.isDerivedByOther(scope.request.ops[position], context) { return }
         scope.request.ops[position].value = value
@@ -100,8 +74,8 @@ enum RuleFunctions {
         if scope.notes.hasSeenSecret { scope.request.ops[position].isSecret = true }
         scope.isChanged = true
         scope.updateOp(position)
-        scope.change?.isKnownToLua = false
-        scope.requestWrites?.replace(scope.request.ops[position], distance: scope.request.ops.count - position)
+        scope.rules.change?.isKnownToLua = false
+        scope.rules.requestWrites?.replace(scope.request.ops[position], distance: scope.request.ops.count - position)
     }
 
     fileprivate static func lease(given put: PluginOp) -> Int64 { put.ttl != 0 ? leaseOfLifetime : put.lease }
@@ -118,17 +92,17 @@ extension HookScope {
 
     /// The key of ``change`` before the request. It is read at most once.
     func storedPair(for plugin: LoadedPlugin) throws(TrackedStore.Failure) -> PluginKeyValue? {
-        guard let shown = change else { return nil }
+        guard let shown = rules.change else { return nil }
         if let known = shown.stored { return known }
         let store = try storeBeforeRequest(for: plugin)
         let pair = try (shown.change.isCovered ? store.untracked : store).get(shown.change.key)
-        change?.stored = .some(pair)
+        rules.change?.stored = .some(pair)
         return pair
     }
 
     /// 0 for none.
     func lease(of side: ShownChange.Side, for plugin: LoadedPlugin) throws(TrackedStore.Failure) -> Int64 {
-        guard let position = change?.change.position, side != .missing else { return 0 }
+        guard let position = rules.change?.change.position, side != .missing else { return 0 }
         if side == .written, !request.ops[position].ignoreLease {
             return RuleFunctions.lease(given: request.ops[position])
         }

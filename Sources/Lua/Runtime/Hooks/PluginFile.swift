@@ -6,7 +6,20 @@
 import MoonraftTOML
 import MoonraftText
 
-enum PluginFile {
+extension PluginManifest {
+    /// Reads the manifest of a package, in whichever form it has one.
+    ///
+    /// - Throws: the first error with its location.
+    package init(_ package: PluginPackage) throws(PluginError) {
+        if package.isOneFile {
+            try self.init(package, declaring: try PluginFile.manifest(of: package))
+        } else {
+            try self.init(fileOf: package)
+        }
+    }
+}
+
+private enum PluginFile {
     /// The file itself says these.
     private static let givenKeys = ["name", "api", "entry", "library", "requires"]
 
@@ -85,14 +98,5 @@ enum PluginFile {
 
     private static func error(_ package: PluginPackage, _ message: String) -> PluginError {
         PluginError(file: package.directory, message: message)
-    }
-
-    static func declare(_ call: HostCall, _ context: VMContext) throws(HostError) {
-        guard context.plugin.package.isOneFile else {
-            throw HostError("a directory declares this in \(PluginManifest.fileName)")
-        }
-        guard context.declaration == nil else { throw HostError("a file calls declare only once") }
-        context.declaration = call.any(0)
-        if context.stopsAtDeclaration { call.stop() }
     }
 }

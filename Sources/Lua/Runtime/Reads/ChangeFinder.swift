@@ -14,6 +14,7 @@ struct KeyChange {
 struct ChangeFinder {
     /// The most keys that the ranges of one request may delete below the prefixes of a plugin's rules.
     static let maxDeletedKeys = 100_000
+    static let adviceToSplit = "delete fewer keys at once, such as one part of the prefix after the other"
 
     let request: PluginRequest
     /// The store before the request. A plain put never asks for it, and so needs no read index.
