@@ -49,9 +49,9 @@ import Testing
         for _ in 0..<6 { _ = shared.mayLog(now: 0, perSecond: 1) }
         #expect(
             series(set) == [
-                "calls_total authz 78", "errors_total authz lua 10", "errors_total authz instructions 12",
+                "calls_total authz 98", "errors_total authz lua 10", "errors_total authz instructions 12",
                 "errors_total authz time 14", "errors_total authz memory 16", "errors_total authz result 18",
-                "denies_total authz 2", "warns_total authz 4", "slow_calls_total authz 8",
+                "errors_total authz step 20", "denies_total authz 2", "warns_total authz 4", "slow_calls_total authz 8",
                 "breaker_skips_total authz 6", "vm_rebuilds_total 1", "log_dropped_total 5", "sink_errors_total 3",
             ])
     }
@@ -242,7 +242,10 @@ import Testing
             return loop.authorize(put("/a"), alice).isAllowed
         }
         #expect(allowed == [false, false, true])
-        #expect(series(loop.set) == ["calls_total authz 3", "errors_total authz lua 2", "denies_total authz 2"])
+        #expect(
+            series(loop.set) == [
+                "calls_total authz 3", "errors_total init lua 1", "errors_total authz lua 2", "denies_total authz 2",
+            ])
         loop.shutdown()
         #expect(fixture.logged("bye") == ["info"])
     }

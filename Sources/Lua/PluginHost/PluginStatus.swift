@@ -59,6 +59,11 @@ extension ScriptStatus {
         conflicts = counts.conflicts
         lastConflictKey = counts.lastConflictKey.map(HookScope.shown)
         if hook == .procedure { lastSuccess = counts.lastSuccess.flatMap { Timestamp.rfc3339($0) } }
+        // A run may have come to its end since, on any member. A job has its failure in the replicated state.
+        if hook == .timer, let last = counts.lastFailure, last.time * 1000 > Double(state?.completedAt ?? 0) {
+            lastFailure = Timestamp.rfc3339(last.time)
+            failure = last.reason
+        }
         guard let state else { return }
         if state.completedAt != 0 { lastSuccess = Self.time(state.completedAt) }
         if state.steps > 0 || state.job != nil {

@@ -80,6 +80,7 @@ package final class PolicyEngine: Sendable {
                 timeout: environment.auditTimeout, sinkDirectory: environment.sinkDirectory, logger: logger),
             logger: logger, fatal: fatal)
         worker = CredentialWorker()
+        environment.onFailure.set { [failures] in failures.note($0) }
     }
 
     /// The directory with the files that plugins write.
@@ -320,9 +321,7 @@ package final class PolicyEngine: Sendable {
             let statistics = plugin.shared.hookStatistics
             let calls = statistics.reduce(UInt64(0)) { $0 &+ $1.calls }
             let denies = statistics.reduce(UInt64(0)) { $0 &+ $1.denies }
-            let errors = statistics.reduce(UInt64(0)) { sum, statistic in
-                statistic.errors.reduce(sum, &+)
-            }
+            let errors = plugin.shared.errors.flatMap(\.counts).reduce(0, &+)
             let hooks = PluginHook.allCases.filter { plugin.hooks.contains($0) }
                 .map { "\"\($0.name)\"" }.joined(separator: ",")
             let shadow = plugin.shadowOf.map { ",\"shadow_of\":\"\($0)\",\"differences\":\(plugin.differences.json)" }

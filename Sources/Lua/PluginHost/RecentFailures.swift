@@ -5,8 +5,8 @@ import MoonraftPluginRuntime
 import MoonraftThreads
 import Synchronization
 
-/// The latest errors of scripts on this member, by the id of their request. Clients get only that id, because an error can
-/// contain stored data. Any thread.
+/// The latest errors of plugins on this member. Clients get only the id of their request, because an error can contain stored
+/// data. Any thread.
 package final class RecentFailures: Sendable {
     /// Each has at most about 2 KiB.
     static let maxCount = 1000
@@ -32,10 +32,36 @@ package final class RecentFailures: Sendable {
             failure.user = record.identity.user
             failure.error = decision.detail?.text ?? ""
             failure.traceback = decision.detail?.traceback ?? []
-            failures.withLock { failures in
-                if failures.count == Self.maxCount { failures.removeFirst() }
-                failures.append(failure)
+            keep(failure)
+        }
+    }
+
+    func note(_ failure: PluginFailure) {
+        keep(
+            .with {
+                $0.requestID = failure.requestID
+                $0.time = timeSince1970().wholeMilliseconds
+                $0.plugin = failure.plugin.id
+                $0.version = failure.plugin.version
+                $0.hook = failure.hook
+                $0.rpc = failure.hook
+                $0.subject = failure.subject
+                $0.error = failure.error
+                $0.traceback = failure.traceback
+            })
+    }
+
+    private func keep(_ failure: Moonraftpb_PluginFailure) {
+        failures.withLock { failures in
+            // A hook that fails in the same way every second must not displace the other errors.
+            let repeated = failures.indices.suffix(failure.requestID.isEmpty ? Self.maxReported : 0).first {
+                var earlier = failures[$0]
+                earlier.time = failure.time
+                return earlier == failure
             }
+            if let repeated { failures.remove(at: repeated) }
+            if failures.count == Self.maxCount { failures.removeFirst() }
+            failures.append(failure)
         }
     }
 

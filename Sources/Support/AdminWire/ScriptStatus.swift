@@ -1,7 +1,7 @@
 // The part of `GET /plugins` about scripts that write. A member encodes it as JSON, and `moonctl` decodes it.
 
-/// A procedure, a timer or a job. Times are RFC 3339. The counts and `lastConflictKey` are those of one member; the rest of
-/// a timer or a job is the same on all members.
+/// A procedure, a timer or a job. Times are RFC 3339. The counts, `lastConflictKey` and the failure are those of one
+/// member; the rest of a timer or a job is the same on all members.
 package struct ScriptStatus: Codable, Sendable {
     /// `procedure`, `timer` or `job`.
     package var kind: String
@@ -15,6 +15,9 @@ package struct ScriptStatus: Codable, Sendable {
     package var lastConflictKey: String?
     /// When a call last succeeded on this member, or when a run last came to its end.
     package var lastSuccess: String?
+    /// When and why a step of a timer last failed; nil if a run has come to its end since.
+    package var lastFailure: String?
+    package var failure: String?
     /// When the last run began, and under which version of the plugin.
     package var lastRun: String?
     package var version: String?
@@ -30,9 +33,10 @@ package struct ScriptStatus: Codable, Sendable {
     }
 
     private enum CodingKeys: String, CodingKey {
-        case kind, name, help, calls, rejections, failures, conflicts, version, due, run
+        case kind, name, help, calls, rejections, failures, failure, conflicts, version, due, run
         case lastConflictKey = "last_conflict_key"
         case lastSuccess = "last_success"
+        case lastFailure = "last_failure"
         case lastRun = "last_run"
     }
 }

@@ -54,13 +54,15 @@ package final class AuditTrail {
         record.isOutcomeUnknown = [.timedOut, .timedOutByLeaderFailure, .leaderChanged, .stopped].contains(error)
     }
 
+    var requestID: String { outbox.memberPrefix + record.id }
+
     /// The rejection as the client gets it, with the id under which `moonraft audit query` finds the request.
     ///
     /// Clients compare etcd's error messages, so only plugin messages end with the id. The trailing metadata always has
     /// it.
     func shown(_ status: RPCStatus, on call: ServerCall? = nil) -> RPCStatus {
         if !isRecorded { return status }
-        let id = outbox.memberPrefix + record.id
+        let id = requestID
         call?.addTrailers([(Trailer.requestID, id)])
         return status.plugin == nil ? status : status.appending(" [id \(id)]")
     }
@@ -91,6 +93,7 @@ package final class AuditTrail {
     private func outcome(_ status: RPCStatus) -> ScriptStatistics.Outcome? {
         if status.code == .ok { return .success }
         if status.reason == .pluginsChanged || status.reason == .timerStepTaken { return nil }
+        if status.isOfCluster, record.identity.source == .timer { return nil }
         let isDecision =
             status.isDenial && status.code != .aborted && !record.decisions.contains { $0.verdict == .error }
         return isDecision && record.request.rpc == .call ? .rejection : .failure
@@ -98,6 +101,10 @@ package final class AuditTrail {
 }
 
 extension RPCStatus {
+    /// Whether a conflict or the state of the cluster is the reason, which says nothing about a timer or a job.
+    var isOfCluster: Bool {
+        code == .unavailable || code == .aborted || [.noLeader, .overloaded, .interrupted].contains(reason)
+    }
 
     /// Whether a plugin, a missing permission or a wrong credential is the reason.
     fileprivate var isDenial: Bool {

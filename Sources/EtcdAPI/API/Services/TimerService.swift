@@ -124,7 +124,7 @@ final class TimerService {
             return record(state, of: job, if: conditions)
         }
         if last?.job?.failure == obstacle.text { return }
-        job.plugin.logFailedStep(of: job.name, job.hook, obstacle.text)
+        job.plugin.stepFailed(job.function, job.hook, obstacle.text)
         record(.stoppedJob(after: last, by: obstacle, version: version, now: now), of: job)
     }
 
@@ -187,14 +187,15 @@ final class TimerService {
         let admission = Admission(Request(client.call, path), .call, AdmissionCheck.ownHooks, for: client)
         admission.script = scriptRequest
         admission.run(UnsafeRawBufferPointer(start: nil, count: 0)) { [self] request, rejection, _ in
+            let trail = request.trail
             if let rejection {
                 request.conclude(rejection)
-                return finished(script, request.trail?.shown(rejection) ?? rejection)
+                return finished(script, trail?.shown(rejection) ?? rejection, trail)
             }
             request.propose(.txn, [], origin: .plugin) { [self] in
-                if case .failure(let status) = $0 { return finished(script, status) }
+                if case .failure(let status) = $0 { return finished(script, status, trail) }
                 if scriptRequest.isCutOff {
-                    script.plugin.logFailedStep(of: script.name, script.hook, scriptRequest.cutOffReason)
+                    script.plugin.stepFailed(script.function, script.hook, scriptRequest.cutOffReason)
                 }
                 finished(script, nil)
             }
@@ -202,7 +203,7 @@ final class TimerService {
     }
 
     /// A step that has failed is still due, so it runs again after a pause.
-    private func finished(_ script: Script, _ failure: RPCStatus?) {
+    private func finished(_ script: Script, _ failure: RPCStatus?, _ trail: AuditTrail? = nil) {
         let name = script.name
         running.remove(name)
         defer { wake(in: .zero) }
@@ -214,11 +215,14 @@ final class TimerService {
         var pauses = failures[name]?.pauses ?? Self.pauses
         let pause = pauses.next()
         failures[name] = (pauses, .now + pause, last?.job?.run)
-        script.plugin.logFailedStep(of: name, script.hook, failure.message)
-        // The operator who waits for a job may ask any member. An error of the cluster says nothing about the job.
-        guard var state = last?.following, state.job != nil, state.cursor != nil, failure.code != .unavailable else {
-            return
+        guard !failure.isOfCluster else {
+            return script.plugin.logBounded(
+                .warning, "step is tried again", [(script.hook.name, name), ("reason", failure.message)])
         }
+        script.plugin.stepFailed(
+            script.function, script.hook, failure.message, record: trail?.record, id: trail?.requestID ?? "")
+        // The operator who waits for a job may ask any member.
+        guard var state = last?.following, state.job != nil, state.cursor != nil else { return }
         // A policy that rejects a write of the step may not name the key.
         let cursor = HookScope.shown(state.cursor ?? [])
         state.job?.failure = failure.message + (cursor.isEmpty ? "" : " (at the cursor \"\(cursor)\")")

@@ -353,11 +353,6 @@ package final class LoadedPlugin: @unchecked Sendable {
         environment.log(PluginLogEntry(plugin: id, level: level, message: message, fields: fields))
     }
 
-    /// Logs why a step of a timer or a job has not taken effect.
-    package func logFailedStep(of name: String, _ hook: PluginHook, _ reason: String) {
-        logBounded(.error, "\(hook.name) failed", [(hook.name, name), ("reason", reason)])
-    }
-
     /// Logs something that clients can cause as often as they like.
     package func logBounded(
         _ level: PluginLogEntry.Level, _ message: String, _ fields: @autoclosure () -> [(name: String, value: String)]

@@ -1,6 +1,7 @@
 import MoonraftBase
 import MoonraftLogging
 import MoonraftPluginSinks
+import MoonraftThreads
 
 /// What plugins need from the node: directories, clock, log and limits.
 package struct PluginEnvironment: Sendable {
@@ -16,6 +17,8 @@ package struct PluginEnvironment: Sendable {
     package var limits = PluginLimits()
     package var clock = PluginClock.system
     package var log: @Sendable (PluginLogEntry) -> Void = { _ in }
+    /// Called on any thread.
+    package let onFailure = Callback<PluginFailure>()
     /// Values that must not be written to files.
     package var secrets = SecretPrefixes()
     package var auditRule = defaultAuditRule

@@ -27,6 +27,7 @@ package final class PluginSharedState: Sendable {
         var rebuilds: UInt64 = 0
         var logDropped: UInt64 = 0
         var sinkErrors: UInt64 = 0
+        var formatErrors = HookStatistics().errors
         /// Nil until the health hook has run.
         var isHealthy: Bool?
         /// The last request that only passed because of the mode `warn`.
@@ -54,6 +55,22 @@ package final class PluginSharedState: Sendable {
             return total
         }
     }
+
+    /// Stands for the formats of sinks where a hook is named.
+    static let formatName = "format"
+
+    /// The errors of each hook and of the formats, in the order of ``HookFailure``'s cases.
+    package var errors: [(hook: String, counts: [UInt64])] {
+        zip(PluginHook.allCases, hookStatistics).map { ($0.name, $1.errors) }
+            + [(Self.formatName, statistics.withLock { $0.formatErrors })]
+    }
+
+    /// Counts an error that no VM has counted with a call.
+    func failed(_ hook: PluginHook, _ kind: HookFailure) {
+        counters.withLock { $0.past[Int(hook.rawValue) - 1].errors[kind.rawValue] &+= 1 }
+    }
+
+    func formatFailed(_ kind: HookFailure) { statistics.withLock { $0.formatErrors[kind.rawValue] &+= 1 } }
 
     /// The statistics of a script that the manifest declares.
     package func statistics(of function: String, _ hook: PluginHook) -> ScriptStatistics {

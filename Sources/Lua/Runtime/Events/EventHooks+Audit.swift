@@ -91,7 +91,7 @@ extension EventHooks {
             do {
                 if let problem = try auditor.vm.write(part) { _ = rejected(auditor.plugin, auditor.vm, problem) }
             } catch {
-                auditor.plugin.logBounded(.error, "hook failed", [("hook", "audit"), ("error", error.message)])
+                failed(auditor.plugin, error)
             }
         }
         return dropped
@@ -153,9 +153,14 @@ extension EventHooks {
         do {
             return try auditor.vm.writeRecord(record).map { rejected(auditor.plugin, auditor.vm, $0) }
         } catch {
-            auditor.plugin.logBounded(.error, "hook failed", [("hook", "audit"), ("error", error.message)])
+            failed(auditor.plugin, error)
             return Self.notWritten
         }
+    }
+
+    private func failed(_ plugin: LoadedPlugin, _ failure: PluginVM.Failure) {
+        scope.report(failure, of: .audit, plugin)
+        plugin.logBounded(.error, "hook failed", [("hook", "audit"), ("error", failure.message)])
     }
 
     private func rejected(_ plugin: LoadedPlugin, _ vm: PluginVM, _ text: String) -> String {

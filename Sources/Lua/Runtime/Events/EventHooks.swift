@@ -145,6 +145,7 @@ package final class EventHooks {
             let failure = flush(vm)
             return (rejection ?? failure).map { .rejected($0) } ?? .taken(load: 0)
         } catch {
+            scope.report(error, of: .onEvent, vm.plugin)
             _ = flush(vm)
             return error.isBuild ? .rejected(error.message) : .failed(error.message)
         }

@@ -72,6 +72,8 @@ final class LuaFormat: BatchFormat {
             }
         } catch {
             let message = (error as? PluginVM.Failure)?.message ?? (error as? HostError)?.message ?? "\(error)"
+            let failure = error as? PluginVM.Failure ?? PluginVM.Failure(kind: .result, message: message)
+            plugin.formatFailed(failure, sink: sink, records: state.withLock { $0.last?.records } ?? [])
             throw SinkError("format.\(name) failed: \(message)")
         }
     }

@@ -30,7 +30,7 @@ extension HookScope {
     }
 
     /// Shorter values also occur in ordinary words.
-    private static let shortestValue = 8
+    static let shortestValue = 8
 
     /// A plugin's message without the values of the request or events. It goes to logs and audit records, whose readers
     /// may not be allowed to read every key.

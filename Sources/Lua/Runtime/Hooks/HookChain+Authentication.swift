@@ -144,7 +144,7 @@ extension HookChain {
                 // for it. One that depends on a provider lasts no longer than the response.
                 let freshSeconds = scope.notes.responsesExpire.map { max(0, ($0 - Instant.now).inSeconds) } ?? .infinity
                 let (identity, cacheSeconds) = try PluginIdentity.read(
-                    value, request, by: plugin, cached: scope.notes.hasRead ? 0 : min(60, freshSeconds))
+                    value, request, by: plugin, in: scope, cached: scope.notes.hasRead ? 0 : min(60, freshSeconds))
                 let now = clock.now()
                 if let expires = identity.expires, expires <= now {
                     throw PluginVM.Failure(kind: .result, message: "the identity has already expired")

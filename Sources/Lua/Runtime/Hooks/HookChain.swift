@@ -121,11 +121,7 @@ package final class HookChain {
                 return nil
             }
             let vm = PluginVM(plugin, role: role, scope: scope)
-            do throws(PluginVM.Failure) {
-                try vm.build()
-            } catch {
-                plugin.log(.error, "plugin VM cannot be built", [("error", error.message)])
-            }
+            scope.build(vm)
             return vm
         }
         self.vms = vms
@@ -498,8 +494,8 @@ extension HookChain {
             let name = String(decoding: vm.rejectionCode, as: UTF8.self)
             let codes = hook == .procedure ? RPCCode.ofProcedures : RPCCode.ofAdmissionHooks
             guard let known = codes.first(where: { $0.luaName == name }) else {
-                throw PluginVM.Failure(
-                    kind: .result, message: "\"\(name)\" is not a code that a hook may use", isRejection: true)
+                let text = "\"\(name)\" is not a code that a hook may use"
+                throw scope.report(.init(kind: .result, message: text, isRejection: true), of: hook, vm.plugin)
             }
             code = known
         }

@@ -6,12 +6,12 @@ extension PluginIdentity {
     /// Each audit record has the roles, and each log entry if they are external.
     private static let maxRoleBytes = 64 << 10
 
-    /// Reads the table that an `authn` hook has returned.
+    /// Reads the table that an `authn` hook has returned. A mistake in it is reported.
     static func read(
-        _ value: LuaValue, _ request: AuthnRequest, by plugin: LoadedPlugin, cached: Double
+        _ value: LuaValue, _ request: AuthnRequest, by plugin: LoadedPlugin, in scope: HookScope, cached: Double
     ) throws(PluginVM.Failure) -> (PluginIdentity, cacheSeconds: Double) {
         func bad(_ text: String) -> PluginVM.Failure {
-            PluginVM.Failure(kind: .result, message: "authn's table: \(text)")
+            scope.report(PluginVM.Failure(kind: .result, message: "authn's table: \(text)"), of: .authn, plugin)
         }
         func flag(_ name: String) throws(PluginVM.Failure) -> Bool {
             guard let flag = (value[name] ?? .boolean(false)).boolean else { throw bad("\(name) must be a boolean") }

@@ -50,9 +50,6 @@ extension PluginSet {
                 add(&skips, labels, statistics.skips)
                 add(&switchedOff, labels, plugin.isSwitchedOff(hook) ? 1 : 0)
                 if plugin.shadowOf != nil { add(&differences, labels, statistics.differences, always: true) }
-                for failure in HookFailure.allCases {
-                    add(&errors, labels + [("reason", failure.name)], statistics.errors[failure.rawValue])
-                }
                 guard statistics.calls > 0 else { continue }
                 var running: UInt64 = 0
                 let buckets = statistics.durations.map { count in
@@ -61,6 +58,11 @@ extension PluginSet {
                 }
                 duration.samples.append(
                     MetricSample(labels: labels, value: Double(statistics.nanoseconds) / 1e9, buckets: buckets))
+            }
+            for (hook, counts) in plugin.shared.errors {
+                for failure in HookFailure.allCases {
+                    add(&errors, [id, ("hook", hook), ("reason", failure.name)], counts[failure.rawValue])
+                }
             }
             memory.samples.append(MetricSample(labels: [id], value: Double(plugin.shared.memoryBytes)))
             add(&rebuilds, [id], plugin.shared.rebuilds, always: true)

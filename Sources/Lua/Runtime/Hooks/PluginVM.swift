@@ -224,6 +224,7 @@ final class PluginVM {
                 try build()
             } catch {
                 counters.called(hook, nanoseconds: 0, slow: false, failure: error.kind)
+                scope.keep(error, of: hook, plugin)
                 throw Failure(kind: error.kind, message: error.message, isBuild: true)
             }
         }
@@ -270,6 +271,7 @@ final class PluginVM {
         }
         let failure = failure(status)
         counters.called(hook, nanoseconds: outcome.nanoseconds, slow: slow, failure: failure.kind)
+        scope.keep(failure, of: hook, plugin)
         dropIfStopped(by: failure)
         let name = scope.script.map { [("name", $0.name)] } ?? []
         plugin.logBounded(
@@ -317,7 +319,7 @@ final class PluginVM {
         case .instructions, .time, .memory:
             drop()
             plugin.shared.rebuilt()
-        case .lua, .result: break
+        case .lua, .result, .step: break
         }
     }
 
@@ -345,14 +347,13 @@ final class PluginVM {
 
     /// Processes an audit record as the script declared in `init`. The scope must have the record.
     ///
-    /// - Throws: why it was not written. The failure is counted.
+    /// - Throws: why it was not written.
     func writeRecord(_ record: AuditRecord) throws(Failure) -> String? {
         if handle == nil { try build() }
         taken += 1
         do throws(HostError) {
             return try functions.records.writeRecord(record)
         } catch {
-            counters.called(.audit, nanoseconds: 0, slow: false, failure: .lua)
             throw Failure(kind: .lua, message: error.message)
         }
     }
@@ -362,7 +363,6 @@ final class PluginVM {
         do throws(HostError) {
             return try functions.changes.writeChanges(events)
         } catch {
-            counters.called(.onEvent, nanoseconds: 0, slow: false, failure: .lua)
             throw Failure(kind: .lua, message: error.message)
         }
     }

@@ -3,6 +3,8 @@ import MoonraftMetrics
 /// How a call of a hook can fail.
 package enum HookFailure: Int, CaseIterable, Sendable {
     case lua, instructions, time, memory, result
+    /// A step of a timer or a job has not taken effect, for example because a policy has rejected its writes.
+    case step
 
     package var name: String {
         switch self {
@@ -11,6 +13,7 @@ package enum HookFailure: Int, CaseIterable, Sendable {
         case .time: "time"
         case .memory: "memory"
         case .result: "result"
+        case .step: "step"
         }
     }
 }

@@ -18,6 +18,8 @@ package final class ScriptStatistics: Sendable {
         package var conflicts: UInt64 = 0
         /// Seconds since 1970.
         package var lastSuccess: Double?
+        /// Of a timer or a job.
+        package var lastFailure: (time: Double, reason: String)?
         package var lastConflictKey: [UInt8]?
     }
 
@@ -36,6 +38,8 @@ package final class ScriptStatistics: Sendable {
             }
         }
     }
+
+    func noteFailure(_ reason: String, now: Double) { state.withLock { $0.lastFailure = (now, reason) } }
 
     package func noteConflict(at key: [UInt8]) {
         state.withLock { counts in

@@ -37,7 +37,7 @@ extension Topic {
             title: "A plugin fails",
             signs: ["`policy could not be evaluated`"],
             checks: [
-                // A rejection is no error of a hook, so it does not count here.
+                // A rejection is no error of the hook that makes it, but one of a timer or job whose step it stops.
                 Check(
                     name: "plugin-fails", severity: .warning,
                     advice: "Correct the plugin, or the data on which it fails.",
@@ -346,6 +346,8 @@ extension RecentPast {
             let hooks = errors(of: symptom.party, by: "hook")
             symptom.subject = symptom.party
             symptom.weight = hooks.values.reduce(0, +)
+            // A failed step is tried again after up to a minute, so a pause does not show that it works.
+            if hooks["timer"] != nil || hooks["job"] != nil { symptom.overFor = nil }
             if hooks["authn"] != nil || hooks["authz"] != nil { symptom.leadsTo.append(.loginFails) }
             if hooks["audit"] != nil, minute.increase(.pluginSinkErrors) == 0 { symptom.leadsTo.append(.auditFails) }
             let calls =

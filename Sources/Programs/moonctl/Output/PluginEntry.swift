@@ -111,7 +111,8 @@ extension ScriptStatus {
             counts: ["calls": calls, "rejections": rejections, "failures": failures, "conflicts": conflicts],
             texts: [
                 "kind": kind, "name": name, "help": help, "last_run": lastRun, "version": version, "due": due,
-                "last_success": lastSuccess, "last_conflict_key": lastConflictKey,
+                "last_success": lastSuccess, "last_conflict_key": lastConflictKey, "last_failure": lastFailure,
+                "failure": failure,
             ])
         if let run { object.set("run", run.json) }
         return .object(object)

@@ -46,8 +46,11 @@ enum ScriptReport {
             counted(sum(\.calls), first.kind == "procedure" ? "call" : "step"), counted(sum(\.failures), "failure"),
         ]
         if sum(\.rejections) > 0 { counts.append(counted(sum(\.rejections), "rejection")) }
-        let sentences = [
-            first.help, first.lastRun.map { "Last run \($0)\(first.version.map { ", version \($0)" } ?? "")." },
+        let latest = members.max { ($0.lastFailure ?? "") < ($1.lastFailure ?? "") } ?? first
+        let failure = latest.failure.map { "It fails, last at \(latest.lastFailure ?? ""): \($0)." }
+        let sentences: [String?] = [
+            first.help, failure,
+            first.lastRun.map { "Last run \($0)\(first.version.map { ", version \($0)" } ?? "")." },
             first.due.map { "Due \($0)." }, first.run?.sentence,
             members.compactMap(\.lastSuccess).max().map { "Last success \($0)." },
             "Since the members started: \(counts.joined(separator: ", ")).",

@@ -4,10 +4,10 @@ import MoonraftAdminWire
 import MoonraftGoText
 import MoonraftText
 
-/// `plugin errors`: the errors of scripts, which clients do not get.
+/// `plugin errors`: the errors of plugins, which clients do not get.
 struct PluginErrors: ClientCommand {
     static let configuration = CommandConfiguration(
-        commandName: "errors", abstract: "Prints the latest errors of scripts on all members, with their tracebacks.",
+        commandName: "errors", abstract: "Prints the latest errors of plugins on all members, with their tracebacks.",
         discussion: """
             Each member keeps its last 1,000 errors until it stops.
 
@@ -43,10 +43,9 @@ extension Moonraftpb_PluginsResponse: Report {
     func simple(_ output: inout Output, _ style: OutputStyle) {
         for failure in failures {
             let caller = failure.user.isEmpty ? "" : " by \(failure.user)"
-            output.line(
-                Columns.line(
-                    "\(failure.timestamp) \(failure.requestID): \(failure.rpc) \(GoText.quote(failure.subject))\(caller)"
-                ))
+            let id = failure.requestID.isEmpty ? "" : " \(failure.requestID)"
+            let subject = id.isEmpty && failure.subject.isEmpty ? "" : " \(GoText.quote(failure.subject))"
+            output.line(Columns.line("\(failure.timestamp)\(id): \(failure.rpc)\(subject)\(caller)"))
             output.line(Columns.line("  \(failure.hook) of \(failure.plugin) \(failure.version): \(failure.error)"))
             for line in failure.traceback { output.line("    " + Columns.line(line)) }
         }
