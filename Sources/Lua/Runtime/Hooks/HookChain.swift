@@ -121,11 +121,7 @@ package final class HookChain {
                 return nil
             }
             let vm = PluginVM(plugin, role: role, scope: scope)
-            do throws(PluginVM.Failure) {
-                try vm.build()
-            } catch {
-                plugin.log(.error, "plugin VM cannot be built", [("error", error.message)])
-            }
+            scope.build(vm)
             return vm
         }
         self.vms = vms
