@@ -109,7 +109,8 @@ import Testing
                 "alarm disarm", "auth apply", "auth disable", "auth enable", "compaction", "config apply",
                 "config rollback", "defrag", "del", "end", "import", "lease revoke", "member add",
                 "member promote", "member remove", "member replace", "member update", "migrate", "move-leader",
-                "plugin activate", "plugin deactivate", "plugin reload", "plugin rollback", "plugin run", "role delete",
+                "plugin activate", "plugin apply", "plugin deactivate", "plugin mode", "plugin reload", "plugin remove",
+                "plugin rollback", "plugin run", "role delete",
                 "role revoke-permission", "sink replay", "undo", "user delete", "user passwd", "user revoke-role",
             ])
     }

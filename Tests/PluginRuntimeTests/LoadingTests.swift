@@ -228,17 +228,12 @@ import Testing
         #expect(try PluginPackage(directory: fixture.root + "/plugins/p").digest != digest)
     }
 
-    @Test func sameOrderIsAnError() throws {
+    @Test func sameOrderIsAllowed() throws {
         let fixture = try PluginFixture()
         let lua = "return { authz = function() end }"
         try fixture.package("p", manifest: "hooks = [\"authz\"]", lua: lua)
         try fixture.package("q", manifest: "hooks = [\"authz\"]", lua: lua)
-        let found = fixture.loadError(Self.binding + "[[plugin]]\nname = \"q\"")
-        #expect(
-            found
-                == "node.toml:3:3: plugin.order: \"q\" and \"p\" both have order 1000 and the hook authz; give one of them another order"
-        )
-        #expect(fixture.loadError(Self.binding + "[[plugin]]\nname = \"q\"\norder = 5") == "loaded")
+        #expect(fixture.loadError(Self.binding + "[[plugin]]\nname = \"q\"") == "loaded")
     }
 
     @Test func syntaxErrorsNameTheLine() throws {

@@ -13,13 +13,13 @@ struct PluginCommand: CommandGroup {
         subcommands: [
             PluginNewCommand.self, PluginTestCommand.self, PluginCheckCommand.self, PluginDigestCommand.self,
             PluginPackCommand.self, PluginDraftCommand.self, PluginReplayCommand.self, PluginScanCommand.self,
-            PluginPatternsCommand.self, PluginTypesCommand.self,
+            PluginPatternsCommand.self, PluginTypesCommand.self, PluginSurveyCommand.self,
         ])
 
     /// The commands that only `moonctl plugin` has.
     static let clusterCommands = [
         "push", "promote", "drop", "diff", "activate", "rollback", "deactivate", "list", "bound", "status", "reload",
-        "run", "errors", "verify", "eval",
+        "run", "errors", "verify", "eval", "apply", "mode", "remove", "pull",
     ]
 }
 
@@ -46,8 +46,7 @@ struct PluginNewCommand: ParsableCommand {
             Next steps:
               1. Write your rule in init.lua, and its prefixes in plugin.toml.
               2. moonctl plugin test \(path)
-              3. moonctl plugin push \(path) -m "why"
-              4. moonctl plugin activate
+              3. moonctl plugin apply \(path) -m "why"
 
             For completion, open \(path) in an editor with the Lua language server. It reads .luarc.json there.
             """)
@@ -55,7 +54,7 @@ struct PluginNewCommand: ParsableCommand {
 }
 
 struct PluginDirectories: ParsableArguments {
-    @Argument(help: ArgumentHelp("The directory of a plugin.", valueName: "directory"), completion: .directory)
+    @Argument(help: ArgumentHelp("The file or directory of a plugin.", valueName: "path"), completion: .file())
     var paths: [String]
 }
 
@@ -121,7 +120,7 @@ struct PluginReplayCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "replay",
         abstract: "Show which past requests a policy would have rejected.",
-        usage: "\(Program.typedName) plugin replay [<options>] <directory> [<file> ...] [<settings> ...]")
+        usage: "\(Program.typedName) plugin replay [<options>] <plugin> [<file> ...] [<settings> ...]")
 
     @OptionGroup var options: PolicyTrialOptions
 
@@ -132,7 +131,7 @@ struct PluginScanCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "scan",
         abstract: "Show which keys a policy would reject now.",
-        usage: "\(Program.typedName) plugin scan [<options>] <directory> [<file>] [<settings> ...]",
+        usage: "\(Program.typedName) plugin scan [<options>] <plugin> [<file>] [<settings> ...]",
         discussion: "'moonctl plugin scan --live' reads a running cluster instead of a file.")
 
     @OptionGroup var options: PolicyTrialOptions

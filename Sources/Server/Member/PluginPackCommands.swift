@@ -2,8 +2,11 @@
 
 import ArgumentParser
 import FoundationEssentials
+import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftPluginTools
+import MoonraftSnapshots
+import MoonraftText
 import MoonraftWire
 import SwiftProtobuf
 
@@ -11,14 +14,13 @@ struct PluginPackCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "pack", abstract: "Check and test a plugin, and print it as an archive for the Swift library.")
 
-    @Argument(help: "The directory of the plugin.", completion: .directory) var directory: String
+    @Argument(help: "The file or directory of the plugin.", completion: .file()) var path: String
 
     func run() throws {
-        let package = try PluginPackage(directory: directory)
+        let package = try PluginPackage(directory: path)
         let manifest = try PluginManifest(package)
         for problem in try PluginReports.errors(package, manifest) { warn("warning: \(problem)") }
-        if let failure = try PluginTestRunner.run(path: directory, extensions: Program.pluginExtensions).failures.first
-        {
+        if let failure = try PluginTestRunner.run(path: path, extensions: Program.pluginExtensions).failures.first {
             throw PluginError(message: "the tests of \(package.name) fail: \(failure.name): \(failure.failure ?? "")")
         }
         let files = package.files.map { PluginArchive.File(path: $0.path, data: Data($0.bytes)) }
@@ -46,7 +48,15 @@ struct PluginDraftCommand: ParsableCommand {
         let isReplaced = if case .push(_, let replace, _) = request.change { replace } else { false }
         var draft = try PluginSetDraft(state, request, isEmpty: isReplaced)
         var warnings: [String] = []
+        var judgesKeys = false
         switch request.change {
+        case .apply(let archive, let mode):
+            let package = try PluginSetDraft.unpack(archive)
+            let manifest = try PluginManifest(package)
+            try draft.apply(package, manifest, mode: mode)
+            judgesKeys = !manifest.hooks.isDisjoint(with: [.admitMutate, .admitValidate])
+        case .mode(let id, let mode): try draft.setMode(mode, of: id)
+        case .remove(let id): try draft.remove(id: id)
         case .promote(let shadow): try draft.promote(shadow)
         case .drop(let shadow): try draft.drop(shadow)
         case .push(let archives, _, let isShadow):
@@ -68,7 +78,62 @@ struct PluginDraftCommand: ParsableCommand {
         let set = try draft.finished()
         return .set(
             Data(try set.serializedBytes() as [UInt8]), warnings: try draft.check(set) + warnings,
-            changes: draft.changes(set, state))
+            changes: draft.changes(set, state), judgesKeys: judgesKeys)
+    }
+}
+
+/// A short scan. Reads the bindings of a set from standard input, and prints `lines` or `failure`. Both ways use JSON.
+struct PluginSurveyCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "survey", abstract: "Scan a backup for `moonctl plugin apply`.", shouldDisplay: false)
+    private static let shownKeys = 5
+
+    @Argument var path: String
+    @Argument var backup: String
+
+    func run() throws {
+        let text = try JSONDecoder().decode(String.self, from: Data((readLine() ?? "").utf8))
+        do { try printJSON(["lines": report(text)]) } catch { try printJSON(["failure": ["\(error)"]]) }
+    }
+
+    private func report(_ text: String) throws -> [String] {
+        let manifest = try PluginManifest(PluginPackage(directory: path))
+        let bindings = try BindingText.tables(text, file: "bindings").map(\.binding)
+        let prefixes = bindings.filter { $0.name == manifest.name && $0.shadowOf == nil }.flatMap { binding in
+            let own = binding.match.prefixes ?? manifest.match.prefixes ?? []
+            return own.isEmpty ? [[]] : own
+        }
+        let history = try StoredHistory(backup, NodeOptions(), at: .newest, fatal: fail)
+        let view = try history.view()
+        let trial = try PolicyTrial(
+            path: path, bindings: bindings.map(\.table), directory: ".", asksAuthz: false, store: view,
+            extensions: Program.pluginExtensions)
+        trial.assumesAddedWrites = true
+        var keys = 0
+        var rejected = 0
+        var leased = 0
+        var examples: [String] = []
+        view.forEachKey(by: PluginIdentity(asUser: nil, roles: nil)) { record in
+            guard let op = record.request.ops.first, prefixes.contains(where: { op.key.starts(with: $0) }) else {
+                return
+            }
+            keys += 1
+            if op.lease != 0 { leased += 1 }
+            guard let finding = trial.ask(record), [.refused, .failed].contains(finding.verdict) else { return }
+            rejected += 1
+            if rejected <= Self.shownKeys {
+                examples.append("  \(HookScope.shown(op.key).quotedForJSON): \(finding.text)")
+            }
+        }
+        withExtendedLifetime(history) {}
+        var lines = [
+            "\(counted(keys, "stored key")) below its prefixes: \(rejected) would be rejected, \(leased) with a lease"
+        ]
+        lines += examples
+        if rejected > examples.count { lines.append("  and \(rejected - examples.count) more") }
+        if trial.totals.unknown > 0 { lines.append("\(trial.totals.unknown) could not be evaluated") }
+        if trial.asksForCallers { lines.append("It only applies to some callers, and this scan was anonymous") }
+        return lines
     }
 }
 

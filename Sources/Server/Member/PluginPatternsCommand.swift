@@ -63,7 +63,8 @@ struct PluginPatternsCommand: ParsableCommand {
 
     @Argument(
         parsing: .allUnrecognized,
-        help: .settings(after: "The directory of a plugin, whose binding can be in --config; or a file of bindings."),
+        help: .settings(
+            after: "The file or directory of a plugin, whose binding can be in --config; or a file of bindings."),
         completion: .file())
     var arguments: [String] = []
 
@@ -149,6 +150,7 @@ struct PluginPatternsCommand: ParsableCommand {
         guard FileManager.default.fileExists(atPath: path, isDirectory: &isPackage) else {
             throw ConfigurationError(message: "\"\(path)\" does not exist")
         }
+        if path.hasSuffix(".lua") { isPackage = true }
         if !isPackage {
             guard file.config == nil else { throw ConfigurationError(message: "name the file once, without --config") }
             file.config = path

@@ -1,9 +1,10 @@
 import MoonraftPluginRuntime
 import MoonraftPluginTools
 import MoonraftTOML
+import MoonraftText
 import MoonraftWire
 
-/// A new set, while `push`, `promote` or `drop` derives it from the last one.
+/// A new set, while a command such as `push` or `apply` derives it from the last one.
 struct PluginSetDraft {
     /// Why there is no new set, and what the operator can do.
     struct Problem: Error {
@@ -25,6 +26,8 @@ struct PluginSetDraft {
     private var local: [PluginPackage] = []
     /// The tables in `--bindings`.
     private let edited: [PluginBinding]
+    /// The ids to which these tables give another package.
+    private let replaced: [String]
 
     var bindings: [PluginBinding] { tables.map(\.binding) }
 
@@ -36,6 +39,8 @@ struct PluginSetDraft {
         inherited = request.inherited
         entries = base?.packages ?? []
         edited = changes.map(\.binding)
+        replaced = edited.filter { new in old.contains { $0.binding.id == new.id && $0.binding.name != new.name } }
+            .map(\.id)
         tables = try Self.parse(BindingText.merge(old, changes: changes, packages: []))
     }
 
@@ -59,6 +64,60 @@ struct PluginSetDraft {
         }
         tables = try Self.parse(BindingText.merge(tables, changes: [], packages: priorities))
         for (package, manifest) in packages { put(package, manifest, shadow: "") }
+    }
+
+    /// Adds or replaces one package, and leaves the bindings of all others as they are.
+    mutating func apply(_ package: PluginPackage, _ manifest: PluginManifest, mode: String?) throws(Problem) {
+        for binding in edited where binding.name != package.name || replaced.contains(binding.id) {
+            throw Problem(
+                "\(binding.location): \"\(binding.id)\" belongs to another plugin than \(package.name)",
+                hint: "`moonctl plugin push` changes several plugins at once.")
+        }
+        try add([(package, manifest)])
+        guard let mode else { return }
+        if manifest.isLibrary { throw Problem("a library has no mode") }
+        for binding in bindings where binding.name == package.name && binding.shadowOf == nil {
+            try setMode(mode, of: binding.id)
+        }
+    }
+
+    /// Edits one line of a table, so that its other keys and its comments stay.
+    mutating func setMode(_ mode: String, of id: String) throws(Problem) {
+        let index = try position(of: id)
+        let binding = tables[index].binding
+        if binding.mode.rawValue == mode { return }
+        if binding.shadowOf != nil, mode != "off" {
+            throw Problem("\"\(id)\" is a shadow, which can only be turned off")
+        }
+        var lines = tables[index].text.lines.map(String.init)
+        if let old = binding.table["mode"] {
+            lines[old.location.line - binding.location.line].replace(
+                binding.mode.rawValue, with: mode, maxReplacements: 1)
+        } else {
+            let name = binding.table["name"]?.location ?? binding.location
+            lines.insert("mode = \"\(mode)\"", at: name.line - binding.location.line + 1)
+        }
+        var texts = tables.map(\.text)
+        texts[index] = lines.joined(separator: "\n")
+        tables = try Self.parse(texts.joined(separator: "\n"))
+        guard bindings[index].mode.rawValue == mode else {
+            throw Problem("the mode of \"\(id)\" cannot be edited", hint: "Pass its new table with --bindings.")
+        }
+    }
+
+    /// Removes a binding with its shadows, or a library.
+    mutating func remove(id: String) throws(Problem) {
+        if !bindings.contains(where: { $0.id == id }), libraries.contains(where: { $0.name == id }) {
+            return entries.removeAll { $0.name == id }
+        }
+        remove([bindings[try position(of: id)]] + bindings.filter { $0.shadowOf == id })
+    }
+
+    private func position(of id: String) throws(Problem) -> Int {
+        if let index = bindings.firstIndex(where: { $0.id == id }) { return index }
+        throw Problem(
+            "the active set has no plugin \"\(id)\"",
+            hint: tables.isEmpty ? nil : "Its plugins: \(bindings.map(\.id).joined(separator: ", "))")
     }
 
     /// Runs a package in a shadow of each binding of its name, which keeps its own version. Adds the missing shadows.
@@ -157,7 +216,6 @@ struct PluginSetDraft {
     func finished() throws(Problem) -> Moonraftpb_PluginSet {
         var set = Moonraftpb_PluginSet()
         set.bindings = tables.map(\.text).joined(separator: "\n")
-        let libraries = entries.filter { package(of: $0).flatMap { try? PluginManifest($0) }?.isLibrary == true }
         for name in Set(bindings.map(\.name) + libraries.map(\.name)).sorted() {
             guard let common = entries.first(where: { $0.name == name && $0.shadow.isEmpty }) else {
                 throw Problem("the bindings name \"\(name)\", but its directory was not given")
@@ -165,6 +223,10 @@ struct PluginSetDraft {
             set.packages += [common] + bindings.filter { $0.name == name }.compactMap { ownEntry(of: $0) }
         }
         return set
+    }
+
+    private var libraries: [Moonraftpb_PluginPackage] {
+        entries.filter { package(of: $0).flatMap { try? PluginManifest($0) }?.isLibrary == true }
     }
 
     private func package(of entry: Moonraftpb_PluginPackage) -> PluginPackage? {

@@ -31,7 +31,7 @@ struct PolicyTrialOptions: ParsableArguments {
     @Argument(
         parsing: .allUnrecognized,
         help: .settings(
-            after: "The plugin's directory, then a data directory or a backup; for replay also audit files."),
+            after: "The plugin's file or directory, then a data directory or a backup; for replay also audit files."),
         completion: .settings)
     var arguments: [String] = []
 
@@ -61,7 +61,7 @@ struct PolicyTrialRun {
         let flags = try options.file.flags(options.arguments, takesOperands: true)
         let loaded = try LoadedConfiguration(flags)
         guard let package = flags.operands.first else {
-            throw ConfigurationError(message: "plugin \(mode) needs the directory of a plugin")
+            throw ConfigurationError(message: "plugin \(mode) needs the file or directory of a plugin")
         }
         var sources = Array(flags.operands.dropFirst())
         if sources.isEmpty { sources = [loaded.configuration.member.dataDirectory] }

@@ -40,6 +40,11 @@ package struct PluginDraftRequest: Codable, Sendable {
         /// The id of a shadow, or the name of its package.
         case promote(String)
         case drop(String)
+        /// One package, whose bindings all get this mode.
+        case apply(PluginArchive, mode: String?)
+        case mode(id: String, String)
+        /// The id of a binding, or the name of a library.
+        case remove(String)
     }
 
     package var change: Change
@@ -58,6 +63,7 @@ package struct PluginDraftRequest: Codable, Sendable {
 /// The output of `moonraft plugin draft`.
 package enum PluginDraftResult: Codable, Sendable {
     /// An encoded `PluginSet`, with a line for each of its differences from the active set.
-    case set(Data, warnings: [String], changes: [String])
+    /// `judgesKeys` says whether an applied plugin can reject a put, so that a scan is worth its backup.
+    case set(Data, warnings: [String], changes: [String], judgesKeys: Bool)
     case rejected(message: String, hint: String?)
 }

@@ -138,7 +138,7 @@ def test_every_command_has_help(command, binary):
 
 
 @pytest.mark.parametrize("arguments, part", [
-    ("snapshot", "missing subcommand"), ("audit nonsense", "nonsense"), ("plugin check", "<directory>"),
+    ("snapshot", "missing subcommand"), ("audit nonsense", "nonsense"), ("plugin check", "<path>"),
     ("audit query --last 0", "--last"), ("snapshot save f --format zip", "zip"), ("grpc-proxy start", "not in this version"),
     ("chek", "did you mean check?"), ("snapshot restor f", "did you mean restore?"),
     ("--nmae x", "did you mean --name?"), ("snapshot verify f --skip-hash-check=maybe", "maybe"),

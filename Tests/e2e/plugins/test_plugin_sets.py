@@ -323,7 +323,7 @@ def test_push_rejects_a_set_that_cannot_be_activated(shared):
     shared.push("limit", "admit_validate", LIMIT % 5)
     other = str(shared.plugins.write("other", ["admit_validate"], LIMIT % 9))
     binding = '[[plugin]]\nname = "other"\n'
-    for more, part in (("", '"other" and "limit" both have order'), ('order = 1\npath = "x"\n', "plugin.path"),
+    for more, part in (('order = 1\npath = "x"\n', "plugin.path"),
                        ('order = 1\ndigest = "sha256:%s"\n' % ("0" * 64), "has the digest")):
         assert part in shared.refusal("push", other, shared.bindings(binding + more))
     assert "plugin.config.rules" in shared.refusal("push", str(ROOT / "plugins/quota"))

@@ -30,7 +30,7 @@ def commands(program):
 def test_the_printed_steps_enforce_a_new_plugin(shared, tmp_path):
     package = tmp_path / "mine" / "small-values"
     steps = re.findall(r"\d\. moonctl plugin (.*)", plugin("new", package).stdout)
-    assert len(steps) == 3
+    assert len(steps) == 2
     for step in steps:
         shared.ctl(*step.split())
     client = shared.cluster.list()[0].client

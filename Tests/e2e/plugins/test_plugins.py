@@ -459,7 +459,6 @@ def test_reload_under_load_fails_no_request(server, plugins, client):
     ('[[plugin]]\nname = "gate"\n[plugin.config]\nextra = 1\n', ["extra", ":7:"]),
     ('[[plugin]]\nname = "gate"\n[plugin.match]\nrpcs = ["putt"]\n', ["putt", ":7:"]),
     ('[[plugin]]\nname = "gate"\ndigest = "sha256:00"\n', ["digest"]),
-    ('[[plugin]]\nname = "gate"\norder = 5\n[[plugin]]\nname = "warner"\norder = 5\n', ["order"]),
     ('[[plugin]]\nname = "../gate"\n', [":5:8", "plugin.name"]),
     ('[[plugin]]\nname = "gate"\n[[plugin]]\nname = "gate"\norder = 7\n', ["gate"]),
 ])

@@ -198,7 +198,7 @@ def test_each_write_meets_the_state_before_it(plugins, tmp_path):
 
 
 def test_wrong_calls_say_what_is_missing(plugins, tmp_path):
-    for arguments, part in (((), "needs the directory of a plugin"), ((plugins.next, tmp_path / "none"), "cannot open"),
+    for arguments, part in (((), "needs the file or directory of a plugin"), ((plugins.next, tmp_path / "none"), "cannot open"),
                             ((plugins.next, tmp_path), "contains no member"),
                             ((plugins.next, tmp_path, "--show=x"), "'x' is invalid for '--show")):
         done = trial("replay", *arguments, check=False)

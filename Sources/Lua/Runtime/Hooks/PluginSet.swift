@@ -32,9 +32,9 @@ package final class PluginSet: Sendable {
     /// and runs again when a later set lacks it.
     package let own: [LoadedPlugin]
 
-    /// All bindings by their `order`, each followed by its shadows.
+    /// All bindings by their `order` and then their id, each followed by its shadows.
     package var inOrder: [LoadedPlugin] {
-        plugins.filter { $0.shadowOf == nil }.sorted { $0.order < $1.order }.flatMap { plugin in
+        plugins.filter { $0.shadowOf == nil }.sorted { ($0.order, $0.id) < ($1.order, $1.id) }.flatMap { plugin in
             [plugin] + plugins.filter { $0.shadowOf == plugin.id }
         }
     }
@@ -122,7 +122,6 @@ package final class PluginSet: Sendable {
         }
         let ownPlugins = plugins.filter { !$0.binding.isShared }
         plugins = try Self.withoutMovedBindings(plugins)
-        try Self.checkOrder(plugins.filter { $0.shadowOf == nil })
         for plugin in plugins {
             plugin.findDerivedPrefixes(among: plugins)
             try PluginCheck.run(plugin)
@@ -147,7 +146,7 @@ package final class PluginSet: Sendable {
                 plugins[i].shadowOf == nil && (plugins[i].hooks.contains(hook) || followed.contains(plugins[i].id))
             }
             guard hook == .admitMutate else {
-                return chain.sorted { (plugins[$0].order, $0) < (plugins[$1].order, $1) }
+                return chain.sorted { (plugins[$0].order, plugins[$0].id) < (plugins[$1].order, plugins[$1].id) }
             }
             return MutationOrder(chain.map { plugins[$0] }).sorted.compactMap { plugin in
                 plugins.firstIndex { $0 === plugin }
@@ -213,18 +212,6 @@ package final class PluginSet: Sendable {
             }
         }
         return kept
-    }
-
-    private static func checkOrder(_ plugins: [LoadedPlugin]) throws(PluginError) {
-        // The place of a hook that derives keys follows from its sources.
-        let bindings: [OrderClash.Binding] = plugins.map {
-            ($0.id, $0.order, $0.derived.isEmpty ? $0.hooks : $0.hooks.subtracting(.admitMutate))
-        }
-        guard let clash = OrderClash(among: bindings) else { return }
-        let binding = plugins[clash.position].binding
-        throw PluginError(
-            location: binding.table["order"]?.location ?? binding.location,
-            message: "plugin.order: \(clash.text); give one of them another order")
     }
 
     /// A shadow needs decisions to compare with. It must not add `authn` to a node that does not check credentials,

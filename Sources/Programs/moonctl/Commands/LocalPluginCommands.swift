@@ -19,8 +19,9 @@ extension LocalPluginCommand {
 }
 
 enum LocalPluginCommands {
+    /// Without those that the help shows first.
     static let all: [any ParsableCommand.Type] = [
-        New.self, Test.self, Check.self, Patterns.self, Replay.self, Scan.self, Digest.self, Pack.self, Types.self,
+        Check.self, Patterns.self, Replay.self, Scan.self, Digest.self, Pack.self, Types.self,
     ]
 
     struct New: LocalPluginCommand {
@@ -31,13 +32,13 @@ enum LocalPluginCommands {
 
     struct Test: LocalPluginCommand {
         static let configuration = CommandConfiguration(commandName: "test", abstract: "Runs the tests of plugins.")
-        @Argument(completion: .directory) var arguments: [String] = []
+        @Argument(completion: .file()) var arguments: [String] = []
     }
 
     struct Check: LocalPluginCommand {
         static let configuration = CommandConfiguration(
             commandName: "check", abstract: "Checks the manifest and the code of plugins.")
-        @Argument(completion: .directory) var arguments: [String] = []
+        @Argument(completion: .file()) var arguments: [String] = []
     }
 
     struct Patterns: LocalPluginCommand {
@@ -62,14 +63,14 @@ enum LocalPluginCommands {
     struct Digest: LocalPluginCommand {
         static let configuration = CommandConfiguration(
             commandName: "digest", abstract: "Prints the digests of plugins.")
-        @Argument(completion: .directory) var arguments: [String] = []
+        @Argument(completion: .file()) var arguments: [String] = []
     }
 
     struct Pack: LocalPluginCommand {
         static let configuration = CommandConfiguration(
             commandName: "pack",
             abstract: "Checks and tests a plugin, and prints it as an archive for the Swift library.")
-        @Argument(completion: .directory) var arguments: [String] = []
+        @Argument(completion: .file()) var arguments: [String] = []
     }
 
     struct Types: LocalPluginCommand {

@@ -6,20 +6,27 @@ import MoonraftText
 import MoonraftWire
 
 /// `plugin bound | status | reload`: the plugins of the nodes at `--endpoints`, whether from their files or from the
-/// cluster. The other commands are in PluginSetCommands.swift and LocalPluginCommands.swift.
+/// cluster. The other commands are in PluginApply.swift, PluginSetCommands.swift and LocalPluginCommands.swift.
 ///
 /// A node serves these requests over HTTP, and only to administrators.
 struct PluginCommands: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "plugin", abstract: "Plugin related commands.",
         groupedSubcommands: [
+            CommandGroup(
+                name: "Everyday",
+                subcommands: [
+                    LocalPluginCommands.New.self, LocalPluginCommands.Test.self, PluginApply.self, Status.self,
+                    PluginErrors.self, PluginSetMode.self, PluginRemove.self, PluginPull.self,
+                    PluginSetCommands.Rollback.self,
+                ]),
             CommandGroup(name: "Local", subcommands: LocalPluginCommands.all),
             CommandGroup(
                 name: "Cluster",
                 subcommands: PluginSetCommands.all + [
-                    PluginRun.self, PluginVerify.self, PluginErrors.self, PluginEval.self, PluginLiveScan.self,
+                    PluginRun.self, PluginVerify.self, PluginEval.self, PluginLiveScan.self,
                 ]),
-            CommandGroup(name: "Member", subcommands: [Bound.self, Status.self, Reload.self]),
+            CommandGroup(name: "Member", subcommands: [Bound.self, Reload.self]),
         ])
 
     struct Scope: ParsableArguments {

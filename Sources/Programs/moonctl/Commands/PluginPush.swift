@@ -15,27 +15,27 @@ struct PluginPush: ClientCommand {
               moonctl plugin push plugins/rate-limit --shadow
             """)
 
-    @Argument(help: "The directories of the plugins.", completion: .directory) var directories: [RawArgument] = []
+    @Argument(help: "The file or directory of each plugin.", completion: .file()) var paths: [RawArgument] = []
     @OptionGroup var options: NewSetOptions
     @Flag(help: "Leave out all other plugins of the last set.") var replace = false
     @Flag(help: "Run these versions as shadows of those in the last set, which continue to decide.") var shadow = false
     @OptionGroup(title: "Global options") var global: GlobalFlags
 
     func run() async throws(CommandError) {
-        guard !directories.isEmpty || !options.file.isEmpty && !shadow else {
-            throw .badArguments("plugin push needs at least one directory")
+        guard !paths.isEmpty || !options.file.isEmpty && !shadow else {
+            throw .badArguments("plugin push needs at least one file or directory")
         }
         if shadow && replace { throw .badArguments("--shadow needs the last set, so it cannot be used with --replace") }
         let session = try Session(self, printing: nil)
         var pushed: [PluginArchive] = []
-        for directory in directories.map(\.text) {
-            if directories.count > 1, isNoPlugin(directory) {
-                session.warn("Left out \(directory): it is not a plugin")
+        for path in paths.map(\.text) {
+            if paths.count > 1, isNoPlugin(path) {
+                session.warn("Left out \(path): it is not a plugin")
             } else {
-                pushed.append(try await pack(directory))
+                pushed.append(try await NewPluginSet.pack(path))
             }
         }
-        if pushed.isEmpty, !directories.isEmpty { throw CommandError(.error, "no directory holds a plugin") }
+        if pushed.isEmpty, !paths.isEmpty { throw CommandError(.error, "no file or directory holds a plugin") }
         try await NewPluginSet.store(.push(pushed, replace: replace, shadow: shadow), options, session)
     }
 
@@ -43,17 +43,8 @@ struct PluginPush: ClientCommand {
     /// lost its manifest, stays an error.
     private func isNoPlugin(_ path: String) -> Bool {
         let files = FileManager.default
+        if path.hasSuffix(".lua") { return path.hasSuffix("_test.lua") }
         return files.fileExists(atPath: path)
             && !["plugin.toml", "init.lua"].contains { files.fileExists(atPath: "\(path)/\($0)") }
-    }
-
-    /// Reads a package, checks its code and runs its tests, so that an error is found before anything leaves this
-    /// machine.
-    private func pack(_ directory: String) async throws(CommandError) -> PluginArchive {
-        let output = try await ServerProgram.output(of: ["plugin", "pack", "--", directory])
-        guard let archive = try? JSONDecoder().decode(PluginArchive.self, from: output) else {
-            throw CommandError(.error, "`moonraft plugin pack` has printed no archive")
-        }
-        return archive
     }
 }

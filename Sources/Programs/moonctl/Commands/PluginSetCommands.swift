@@ -8,9 +8,9 @@ import SwiftProtobuf
 
 /// The commands for the plugins that all members of the cluster share.
 enum PluginSetCommands {
+    /// Without those that the help shows first.
     static let all: [any ParsableCommand.Type] = [
-        PluginPush.self, PluginPromote.self, PluginDrop.self, Diff.self, Activate.self, Rollback.self, Deactivate.self,
-        List.self,
+        PluginPush.self, PluginPromote.self, PluginDrop.self, Diff.self, Activate.self, Deactivate.self, List.self,
     ]
 
     struct Activate: ClientCommand {
@@ -31,7 +31,7 @@ enum PluginSetCommands {
             var request = Moonraftpb_PluginActivateRequest()
             request.set = try setNumber(set) ?? 0
             do throws(CommandError) {
-                try await activate(request, self, wait: activation.wait)
+                try await activate(request, Session(self, printing: nil), wait: activation.wait)
             } catch var error where error.cause == .notFound {
                 error.hint = "`\(Program.name) plugin push` stores a set, and `\(Program.name) plugin list` shows them."
                 throw error
@@ -55,7 +55,7 @@ enum PluginSetCommands {
         func run() async throws(CommandError) {
             var request = Moonraftpb_PluginActivateRequest()
             request.target = .previous
-            try await activate(request, self, wait: activation.wait)
+            try await activate(request, Session(self, printing: nil), wait: activation.wait)
         }
     }
 
@@ -76,7 +76,7 @@ enum PluginSetCommands {
         func run() async throws(CommandError) {
             var request = Moonraftpb_PluginActivateRequest()
             request.target = .none
-            try await activate(request, self, wait: activation.wait)
+            try await activate(request, Session(self, printing: nil), wait: activation.wait)
         }
     }
 
@@ -147,10 +147,13 @@ enum PluginSetCommands {
         var wait = Duration.seconds(90)
     }
 
-    private static func activate(
-        _ request: Moonraftpb_PluginActivateRequest, _ command: some ClientCommand, wait: Duration
+    /// - Parameter verify: looks at an activation that has succeeded, before that is reported.
+    static func activate(
+        _ request: Moonraftpb_PluginActivateRequest, _ session: Session, wait: Duration,
+        verify: (Moonraftpb_PluginActivation, Moonraftpb_PluginListResponse) async throws(CommandError) -> Void = {
+            _, _ in
+        }
     ) async throws(CommandError) {
-        let session = try Session(command, printing: nil)
         let response: Moonraftpb_PluginActivateResponse = try await session.call(.pluginActivate, request)
         if response.activation.revision > 0 {
             let set = response.activation.set
@@ -167,6 +170,7 @@ enum PluginSetCommands {
                 return session.warn("From now on, managing plugins needs other credentials than those of this command")
             }
             if let ended = state.ended.last(where: { $0.id == response.activation.id }) {
+                if ended.reason.isEmpty { try await verify(ended, state) }
                 try await report(ended, session)
                 return try await session.checkLoadedPlugins()
             }

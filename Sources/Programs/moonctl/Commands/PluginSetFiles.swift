@@ -3,7 +3,7 @@ import MoonraftWire
 
 /// The contents of a set: its bindings and the files of its packages, by name.
 struct PluginSetFiles {
-    private let number: UInt64
+    private let label: String
     private var files: [String: [UInt8]] = [:]
     /// The directories of the versions that only a shadow runs, with the names of their packages.
     private var shadows: [String: String] = [:]
@@ -12,7 +12,7 @@ struct PluginSetFiles {
     init(
         _ number: UInt64, _ state: Moonraftpb_PluginListResponse, _ session: Session
     ) async throws(CommandError) {
-        self.number = number
+        label = "set \(number)"
         if number == 0 { return }
         guard let set = state.sets.first(where: { $0.number == number }) else {
             throw CommandError(.error, "there is no set \(number)")
@@ -25,6 +25,12 @@ struct PluginSetFiles {
             }
             if !package.shadow.isEmpty { shadows[directory] = package.name }
         }
+    }
+
+    /// The files of one package.
+    init(_ archive: PluginArchive, label: String) {
+        self.label = label
+        for file in archive.files { files[file.path] = Array(file.data) }
     }
 
     /// Reads the files of one package from the cluster.
@@ -46,8 +52,8 @@ struct PluginSetFiles {
         let newFiles = new.files(comparedWith: self)
         var texts: [String] = []
         for name in Set(files.keys).union(newFiles.keys).sorted() where files[name] != newFiles[name] {
-            let old = files[name].map { _ in "\(name) (set \(number))" } ?? "/dev/null"
-            let next = newFiles[name].map { _ in "\(name) (set \(new.number))" } ?? "/dev/null"
+            let old = files[name].map { _ in "\(name) (\(label))" } ?? "/dev/null"
+            let next = newFiles[name].map { _ in "\(name) (\(new.label))" } ?? "/dev/null"
             texts.append("--- \(old)\n+++ \(next)")
             if let before = String(validating: files[name] ?? [], as: UTF8.self),
                 let after = String(validating: newFiles[name] ?? [], as: UTF8.self)

@@ -86,6 +86,20 @@ struct SnapshotCommands: AsyncParsableCommand {
         }
     }
 
+    /// Calls `body` with the path of a backup that exists only for that time.
+    static func withBackup<Result>(
+        _ session: Session, timeout: Duration?, _ body: (String) async throws -> Result
+    ) async throws(CommandError) -> Result {
+        var template = Array((FileManager.default.temporaryDirectory.path + "/moonctl-scan-XXXXXX").utf8CString)
+        guard let scratch = mkdtemp(&template).map({ String(cString: $0) }) else {
+            throw CommandError(.error, "cannot create a temporary directory: \(String(cString: strerror(errno)))")
+        }
+        defer { try? FileManager.default.removeItem(atPath: scratch) }
+        let backup = scratch + "/backup.db"
+        _ = try await save(to: Array(backup.utf8), format: "moonraft", session, timeout: timeout)
+        do { return try await body(backup) } catch { throw CommandError(error) }
+    }
+
     /// Writes the data from the server to the file. Returns the server's version.
     private static func receive(
         _ session: Session, _ options: ClusterChannel.Options, _ file: inout PartFile

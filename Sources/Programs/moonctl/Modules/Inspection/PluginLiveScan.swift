@@ -23,12 +23,12 @@ struct PluginLiveScan: ClientCommand {
             """, shouldDisplay: false)
 
     @Argument(
-        help: "The id of a binding, or the directory of a plugin. (default: all bindings)", completion: .directory)
+        help: "The id of a binding, or the file or directory of a plugin. (default: all bindings)", completion: .file())
     var plugin: String?
     @Flag(help: "Scan the cluster at --endpoints.") var live = false
-    @Option(help: "Only the keys with this prefix; not with a directory.") var prefix: RawArgument?
-    @Option(help: ArgumentHelp("With a directory: the file that binds the plugin.", valueName: "file")) var config:
-        String?
+    @Option(help: "Only the keys with this prefix; not with a file or directory.") var prefix: RawArgument?
+    @Option(help: ArgumentHelp("With a file or directory: the file that binds the plugin.", valueName: "file"))
+    var config: String?
     @Option(help: ArgumentHelp("Evaluate the keys as this user.", valueName: "name")) var asUser: String?
     @Option(help: ArgumentHelp("The roles of that user, separated by commas.", valueName: "roles")) var asRoles: String?
     @Option(help: ArgumentHelp("The number of findings to print; 0 prints all.", valueName: "count")) var show: UInt32 =
@@ -40,7 +40,7 @@ struct PluginLiveScan: ClientCommand {
     func run() async throws(CommandError) {
         let session = try Session(self, printing: nil)
         // No id has a slash, and one that is also a directory here means that directory.
-        if let plugin, plugin.contains("/") || FileManager.default.fileExists(atPath: plugin + "/plugin.toml") {
+        if let plugin, plugin.contains("/") || PluginPath.holdsPlugin(plugin) {
             guard prefix == nil else {
                 throw .badArguments("--prefix needs the id of a binding; use match.prefixes in --config")
             }
@@ -48,7 +48,7 @@ struct PluginLiveScan: ClientCommand {
         }
         guard config == nil else {
             let mistake = plugin.map { ", but there is no \($0)/plugin.toml" } ?? ""
-            throw .badArguments("--config needs the directory of a plugin\(mistake)")
+            throw .badArguments("--config needs the file or directory of a plugin\(mistake)")
         }
         if try await scanCluster(session) > 0, exitCode { Glibc.exit(2) }
     }
@@ -121,22 +121,13 @@ struct PluginLiveScan: ClientCommand {
     }
 
     /// A plugin that the cluster does not have runs here, on a backup.
-    private func scanBackup(with directory: String, _ session: Session) async throws(CommandError) {
-        var template = Array((FileManager.default.temporaryDirectory.path + "/moonctl-scan-XXXXXX").utf8CString)
-        guard let scratch = mkdtemp(&template).map({ String(cString: $0) }) else {
-            throw CommandError(.error, "cannot create a temporary directory: \(String(cString: strerror(errno)))")
-        }
-        let failure: ChildProcess.Failure?
-        do {
-            defer { try? FileManager.default.removeItem(atPath: scratch) }
-            let backup = scratch + "/backup.db"
-            _ = try await SnapshotCommands.save(
-                to: Array(backup.utf8), format: "moonraft", session, timeout: global.commandTimeout)
+    private func scanBackup(with path: String, _ session: Session) async throws(CommandError) {
+        let failure = try await SnapshotCommands.withBackup(session, timeout: global.commandTimeout) { backup in
             let options = [("config", config), ("as-user", asUser), ("as-roles", asRoles), ("show", "\(show)")]
                 .compactMap { name, value in value.map { "--\(name)=\($0)" } }
             let flags = (json ? ["--json"] : []) + (exitCode ? ["--exit-code"] : [])
-            failure = try await ServerProgram.wait(
-                for: ["plugin", "scan"] + options + flags + [directory, backup], of: "plugin scan")
+            return try await ServerProgram.wait(
+                for: ["plugin", "scan"] + options + flags + [path, backup], of: "plugin scan")
         }
         if let failure { Glibc.exit(failure.code) }
     }

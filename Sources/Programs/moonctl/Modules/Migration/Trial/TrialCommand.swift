@@ -23,7 +23,8 @@ struct TrialCommand: ClientCommand {
 
     @OptionGroup var source: SourceOptions
     @Option(
-        help: "A plugin's directory, or a file of bindings such as a pack. It runs in audit mode.", completion: .file())
+        help: "A plugin's file or directory, or a file of bindings such as a pack. It runs in audit mode.",
+        completion: .file())
     var policy: [String] = []
     @Option(help: "A member's configuration file, for plugins, backups, TLS and so on.", completion: .file())
     var config: String?

@@ -11,7 +11,7 @@ struct TrialSettings: Sendable {
         "clients.advertise", "clients.admin-socket", "metrics.listen", "auth.users-file", "log.outputs",
         "backup.allow-cluster",
     ]
-    /// Plugins that come as directories run in the order of their flags, after those of the packs.
+    /// Plugins that come without a binding run in the order of their flags, after those of the packs.
     private static let firstOrder = 500
 
     /// The TOML text of each value, by its dotted key.
@@ -32,13 +32,13 @@ struct TrialSettings: Sendable {
 
     private func isSet(_ key: String) -> Bool { ![nil, #""""#].contains(values[key]) }
 
-    /// - Parameter policies: directories of plugins, and files with bindings.
+    /// - Parameter policies: files or directories of plugins, and files with bindings.
     init(config: String?, policies: [String], backupFolder: String?) throws(CommandError) {
-        let directories = policies.filter { Self.exists($0 + "/plugin.toml") }
+        let plugins = policies.filter(PluginPath.holdsPlugin)
         do throws(ConfigurationError) {
             if let config { try read(config, isPolicy: false) }
-            for file in policies where !directories.contains(file) { try read(file, isPolicy: true) }
-            for directory in directories { try bind(directory) }
+            for file in policies where !plugins.contains(file) { try read(file, isPolicy: true) }
+            for path in plugins { try bind(path) }
         } catch {
             throw CommandError(.error, error.description)
         }
@@ -111,25 +111,26 @@ struct TrialSettings: Sendable {
             let name = table["name"]?.string ?? ""
             let folder = root["plugins"]?.table?["folder"]?.string ?? "plugins"
             let places = ["\(folder)/", "../\(folder)/"] + (isPolicy ? ["", "../"] : [])
-            let found = places.map { resolvePath($0 + name, relativeTo: file) }.first {
-                Self.exists($0 + "/plugin.toml")
-            }
+            let found = places.map { resolvePath($0 + name, relativeTo: file) }.flatMap { [$0, $0 + ".lua"] }
+                .first(where: PluginPath.holdsPlugin)
             binding["path"] = binding["path"] ?? found.map { TOMLText.quoted(Self.absolute($0)) }
             bindings.append(binding)
         }
     }
 
-    /// The directory serves the bindings that name its plugin. If there are none, it gets one.
-    private mutating func bind(_ directory: String) throws(ConfigurationError) {
-        let manifest = TOMLReader(try Self.parse(directory + "/plugin.toml"), path: "")
-        let name = TOMLText.quoted(try manifest.requiredString("name"))
+    /// The file or directory serves the bindings that name its plugin. If there are none, it gets one.
+    private mutating func bind(_ path: String) throws(ConfigurationError) {
+        let name =
+            if let stem = PluginPath.name(ofFile: path) { TOMLText.quoted(stem) } else {
+                TOMLText.quoted(try TOMLReader(Self.parse(path + "/plugin.toml"), path: "").requiredString("name"))
+            }
         if !bindings.contains(where: { $0["name"] == name }) {
             bindings.append([
                 "name": name, "mode": TOMLText.quoted("audit"), "order": "\(Self.firstOrder + bindings.count)",
             ])
         }
         for index in bindings.indices where bindings[index]["name"] == name {
-            bindings[index]["path"] = TOMLText.quoted(Self.absolute(directory))
+            bindings[index]["path"] = TOMLText.quoted(Self.absolute(path))
         }
     }
 
