@@ -4,6 +4,7 @@ import ArgumentParser
 import FoundationEssentials
 import MoonraftNode
 import MoonraftPluginRuntime
+import MoonraftPluginSinks
 import MoonraftPluginTools
 import MoonraftSnapshots
 import MoonraftText
@@ -97,12 +98,8 @@ struct PluginSurveyCommand: ParsableCommand {
     }
 
     private func report(_ text: String) throws -> [String] {
-        let manifest = try PluginManifest(PluginPackage(directory: path))
         let bindings = try BindingText.tables(text, file: "bindings").map(\.binding)
-        let prefixes = bindings.filter { $0.name == manifest.name && $0.shadowOf == nil }.flatMap { binding in
-            let own = binding.match.prefixes ?? manifest.match.prefixes ?? []
-            return own.isEmpty ? [[]] : own
-        }
+        let prefixes = try prefixes(in: bindings)
         let history = try StoredHistory(backup, NodeOptions(), at: .newest, fatal: fail)
         let view = try history.view()
         let trial = try PolicyTrial(
@@ -112,6 +109,7 @@ struct PluginSurveyCommand: ParsableCommand {
         var keys = 0
         var rejected = 0
         var leased = 0
+        var warned = 0
         var examples: [String] = []
         view.forEachKey(by: PluginIdentity(asUser: nil, roles: nil)) { record in
             guard let op = record.request.ops.first, prefixes.contains(where: { op.key.starts(with: $0) }) else {
@@ -119,7 +117,8 @@ struct PluginSurveyCommand: ParsableCommand {
             }
             keys += 1
             if op.lease != 0 { leased += 1 }
-            guard let finding = trial.ask(record), [.refused, .failed].contains(finding.verdict) else { return }
+            guard let finding = trial.ask(record), finding.verdict != .changed else { return }
+            if finding.verdict == .warned { return warned += 1 }
             rejected += 1
             if rejected <= Self.shownKeys {
                 examples.append("  \(HookScope.shown(op.key).quotedForJSON): \(finding.text)")
@@ -131,9 +130,26 @@ struct PluginSurveyCommand: ParsableCommand {
         ]
         lines += examples
         if rejected > examples.count { lines.append("  and \(rejected - examples.count) more") }
+        if warned > 0 { lines.append("\(warned) would pass with a warning") }
         if trial.totals.unknown > 0 { lines.append("\(trial.totals.unknown) could not be evaluated") }
         if trial.asksForCallers { lines.append("It only applies to some callers, and this scan was anonymous") }
         return lines
+    }
+
+    /// Only a loaded plugin knows the prefixes of its rules.
+    private func prefixes(in bindings: [PluginBinding]) throws -> [[UInt8]] {
+        let name = try PluginPackage(directory: path).name
+        var own = bindings.filter { $0.name == name && $0.shadowOf == nil }
+        for index in own.indices {
+            own[index].path = path
+            own[index].mode = .enforce
+        }
+        var environment = PluginEnvironment(
+            configurationDirectory: ".", sinkDirectory: "", extensions: Program.pluginExtensions)
+        environment.openSink = { _ throws(SinkError) in throw SinkError("there are no sinks here") }
+        environment.stubProvider = { _ in StubProvider(response: nil) }
+        let set = try PluginSet(bindings: own, directory: "", environment: environment)
+        return set.plugins.flatMap { $0.prefixes.isEmpty ? [[]] : $0.prefixes }
     }
 }
 

@@ -146,6 +146,8 @@ def test_one_file_is_a_plugin(shared, tmp_path):
     client.put(b"/prod/a", b"v", lease=client.call("Lease.LeaseGrant", TTL=600).ID)
     client.put(b"/test/a", b"v")
     guard = shared.plugins.folder / "guard.lua"
+    guard.write_text('rule.validate("/prod/", function(change) return change.new.value ~= "" end)')
+    assert "nil" in shared.refusal("apply", str(guard))
     guard.write_text(GUARD)
     guard.with_name("guard_test.lua").write_text("-- none yet\n")
     assert "requests" in shared.ctl("scan", "--live", str(guard)).stdout
