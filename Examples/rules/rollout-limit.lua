@@ -18,7 +18,6 @@ rule.mutate("/alarms/", function(change)
   if change.old then return end
   local flag = kv.get("/flags/" .. change.key:sub(#"/alarms/" + 1))
   if not flag then return end
-  if flag.mod_revision == 0 then return false, "change the flag and create its alarm in separate requests" end
   local fields = json.decode(flag.value)
   if type(fields) ~= "table" then fields = {} end
   fields.percent = 0

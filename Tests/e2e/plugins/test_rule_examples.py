@@ -108,7 +108,7 @@ def test_an_alarm_does_not_hide_a_jump_in_the_same_transaction(start):
     client.put(b"/flags/a", document(percent=25))
     alarm, jump = put_op(b"/alarms/a"), put_op(b"/flags/a", document(percent=100))
     for operations in [alarm, jump], [jump, alarm]:
-        assert reason(client.txn, success=operations) == "change the flag and create its alarm in separate requests"
+        assert reason(client.txn, success=operations) == "percent may rise by at most 25"
 
 
 def test_a_staged_write_moves_at_its_time(start):

@@ -50,8 +50,7 @@ end)
 
 rule.validate("/sum/", function()
   local sum = 0
-  -- A put with ignore_value of a missing key shows an empty value here, and fails afterwards.
-  for pair in kv.pairs{ prefix = "/sum/" } do sum = sum + (tonumber(pair.value) or 0) end
+  for pair in kv.pairs{ prefix = "/sum/" } do sum = sum + tonumber(pair.value) end
   if sum ~= 0 then return false, "broken sum" end
 end)
 """

@@ -33,11 +33,11 @@ def start(tmp_path, plugins):
     """start("guard", other="Lua"): a client of a member with these printed and new files."""
     opened = []
 
-    def start(*printed, more="", **files):
+    def start(*printed, more="", flags=(), **files):
         for name, code in files.items():
             (plugins.folder / (name + ".lua")).write_text(code)
         bindings = "".join('[[plugin]]\nname = "%s"\n' % name for name in [*printed, *files]) + more
-        member = Server(tmp_path, config=plugins.bind(bindings), flags=accounts.FLAGS).start()
+        member = Server(tmp_path, config=plugins.bind(bindings), flags=[*accounts.FLAGS, *flags]).start()
         opened.append(member)
         client = member.client()
         client.member = member
@@ -75,13 +75,37 @@ def test_a_rule_gets_the_change_that_a_request_really_makes(start):
     assert reason(client.delete, b"/f", b"\0") == "/k/a 1@7 nil client"
     assert reason(client.delete, b"/k/b", b"/l") == "/k/b 2@0 nil client"
     assert reason(client.revoke, lease) == "/k/a 1@7 nil lease"
-    branches = dict(success=[put_op(b"/k/yes")], failure=[txn_op(success=[delete_op(b"/k/b")], failure=[put_op(b"/k/no")])])
+    branches = {"success": [put_op(b"/k/yes")], "failure": [txn_op(success=[delete_op(b"/k/b")], failure=[put_op(b"/k/no")])]}
     assert reason(client.txn, [compare(b"/k/b", "VALUE", "EQUAL", b"2")], **branches) == "/k/yes nil @0 client"
     assert reason(client.txn, [compare(b"/k/b", "VALUE", "EQUAL", b"3")], **branches) == "/k/b 2@0 nil client"
 
     assert client.delete(b"/k/missing").deleted == 0
     assert not client.txn([compare(b"/k/b", "VALUE", "EQUAL", b"3")], [put_op(b"/k/yes")], [put_op(b"/other")]).succeeded
     assert client.txn(success=[delete_op(b"/echo"), put_op(b"/k/c")]).succeeded, "reads see the request"
+
+
+def test_a_write_that_another_one_replaces_is_validated_because_watchers_get_it(start):
+    client = start(fix="""declare { writes = { "/k/" } }
+      rule.mutate("/k/fixed", function(c) if c.new then kv.put(c.key, "good") end end)
+      rule.validate("/k/", function(c) if c.new and c.new.value == "bad" then return false, "bad" end end)""")
+    assert reason(client.put, b"/k/fixed", b"bad") == "bad"
+    assert reason(client.txn, success=[put_op(b"/k/a", b"bad"), delete_op(b"/k/", b"\0")]) == "bad"
+    client.put(b"/k/fixed", b"fine")
+    assert client.get(b"/k/fixed").value == b"good"
+    assert "key not found" in failure(client.txn, success=[put_op(b"/k/missing", ignore_value=True), put_op(b"/k/b", b"bad")])[1]
+
+
+def test_an_edit_neither_reveals_a_secret_nor_rounds_a_number(start, plugins):
+    (plugins.folder / "edits.lua").write_text("""
+      rule.mutate("/copy", function(c) if c.new then c.new.value = kv.get("/secrets/a").value end end)
+      rule.mutate("/number", function(c) if c.new and c.new.json.edit then c.new.json.edit = false end end)""")
+    client = start("edits", flags=["--plugins.secret-prefixes", "/secrets/"])
+    client.put(b"/secrets/a", b"open sesame")
+    assert "copies a secret value" in reason(client.put, b"/copy")
+    client.put(b"/number", b'{"id":12345678901234567890}')
+    assert reason(client.put, b"/number", b'{"id":12345678901234567890,"edit":true}') == "policy could not be evaluated"
+    client.put(b"/number", b'{"id":1234567890123456789,"edit":true}')
+    assert json.loads(client.get(b"/number").value) == {"id": 1234567890123456789, "edit": False}
 
 
 def test_the_first_policy_keeps_its_keys_from_leases_and_scripts(start):
@@ -126,12 +150,13 @@ def test_a_rule_edits_values_and_adds_writes_that_later_rules_see(start):
 @pytest.mark.parametrize("kind, statement, error", [
     ("validate", 'c.new.value = "x"', "only rule.mutate may edit a value"),
     ("mutate", "c.new.lease = 5", "a rule cannot change a lease"),
+    ("mutate", 'c.new.json.a = 1; c.new.value = "2"', "edit either value or json"),
     ("mutate", "c.new = nil", "a rule cannot replace change.new"),
     ("mutate", "return c.new.valeu", "change.new has no field 'valeu'"),
 ])
 def test_an_edit_that_has_no_effect_is_an_error(start, kind, statement, error):
     client = start(wrong='rule.%s("/k", function(c) if c.new then %s end end)' % (kind, statement))
-    assert reason(client.put, b"/k", b"v") == "policy could not be evaluated"
+    assert reason(client.put, b"/k", b"{}") == "policy could not be evaluated"
     assert error in run([moonctl_binary(), *client.member.ctl_flags, "plugin", "errors"]).stdout
 
 
@@ -175,22 +200,30 @@ def test_a_delete_beyond_a_limit_says_how_to_split_it(start):
     assert client.delete(b"/services/0001", b"/services0", timeout=120).deleted == 1000
 
 
+#: Rejections that say nothing about the stored value.
+CONTEXTS = {b"ticket": "no ticket", b"admin": "admins only", b"fixed": "immutable", b"cause": "plugins only", b"step": "step by two"}
+
+
 def test_a_tolerant_binding_lets_only_old_violations_pass(start, plugins):
     (plugins.folder / "strict.lua").write_text("""
       rule.validate("/k/", function(c) if c.new and not c.new.json.owner then return false, "no owner" end end)
       rule.validate("/k/", function(c) if c.new and c.new.json.debug then return false, "debug" end end)
       rule.validate("/k/ticket", function(c) if not kv.get("/ticket") then return false, "no ticket" end end)
       rule.validate("/k/admin", function(c) if not c.author:has_role("admin") then return false, "admins only" end end)
-      rule.validate("/k/fixed", function(c) if c.old then return false, "immutable" end end)""")
+      rule.validate("/k/fixed", function(c) if c.old then return false, "immutable" end end)
+      rule.validate("/k/cause", function(c) if c.cause ~= "plugin" then return false, "plugins only" end end)
+      rule.validate("/k/step", function(c)
+        if c.new and c.new.json.owner ~= (c.old and c.old.json.owner + 2 or 0) then return false, "step by two" end
+      end)""")
     client = start()
-    client.put_all([(b"/k/old", b"{}"), *((b"/k/" + name, b'{"owner":1}') for name in (b"good", b"ticket", b"admin", b"fixed"))])
+    client.put_all([(b"/k/old", b"{}"), *((b"/k/" + name, b'{"owner":1}') for name in (b"good", *CONTEXTS))])
     client.member.stop()
     client = start("strict", more="tolerate_existing = true\n")
     client.put(b"/k/old", b'{"port":1}')
     assert reason(client.put, b"/k/old", b'{"debug":true}') == "debug"
     assert reason(client.put, b"/k/good", b"{}") == "no owner"
     assert reason(client.put, b"/k/new", b"{}") == "no owner"
-    for name, text in (b"ticket", "no ticket"), (b"admin", "admins only"), (b"fixed", "immutable"):
+    for name, text in CONTEXTS.items():
         assert reason(client.put, b"/k/" + name, b'{"owner":2}') == text
 
 
@@ -249,6 +282,7 @@ def test_the_printed_files_pass_their_check_and_tests_and_run(start, plugins):
     ('declare { write = { "/b" } }\nrule.mutate("/a/", function() end)', "writes"),
     ('rule.validate("/a/", function() end)\nreturn { admit_validate = function() end }', "not both"),
     ("return { timers = { tick = function() end } }", "timers.tick must be both in declare"),
+    ('declare { failure = { admit_validate = "open" } }\nrule.validate("/a/", function() end)', "rules always fail closed"),
     ("local unused = 1", "must return a table"),
 ])
 def test_the_check_names_the_mistake_in_a_file(plugins, code, problem):

@@ -280,6 +280,12 @@ package final class LoadedPlugin: @unchecked Sendable {
                     location: table?[hook.name]?.location ?? binding.location,
                     message: "plugin.failure.\(hook.name): the manifest says closed; set allow_relax = true to open it")
             }
+            if bound == .open, manifest.ruleHooks.contains(hook) {
+                throw ConfigurationError(
+                    location: binding.location,
+                    message:
+                        "plugin.failure.\(hook.name): rules always fail closed, or an error would skip the other keys")
+            }
             if bound == .open { open.insert(hook.set) }
         }
         return open

@@ -15,7 +15,9 @@ extension EventHooks {
         }
         for event in lastWrites.reversed() {
             guard let pair = event.keyValue, rules.contains(where: { $0.rule.covers(pair.key) }) else { continue }
-            let change = LuaEncoder.encode(try change(of: event, pair, vm.functions.context))
+            guard let change = try change(of: event, pair, vm.functions.context).map(LuaEncoder.encode) else {
+                continue
+            }
             for (rule, function) in rules where rule.covers(pair.key) {
                 let result = try vm.call(.onEvent, data: change, rule: (function, bytes: change.count))
                 guard case .accepted = result else { return result }
@@ -24,8 +26,9 @@ extension EventHooks {
         return .accepted
     }
 
+    /// Nil for a key that one revision has created and deleted.
     private func change(of event: HookEvent, _ pair: PluginKeyValue, _ context: VMContext) throws(PluginVM.Failure)
-        -> LuaValue
+        -> LuaValue?
     {
         func side(_ pair: PluginKeyValue) -> LuaValue {
             .table(
@@ -41,6 +44,9 @@ extension EventHooks {
         if let old = try stored(pair.key, before: event.revision) {
             scope.eventValues.append(old.value)
             fields.append(("old", side(old)))
+        } else if let store = scope.storeView, store.compactRevision < event.revision, event.revision <= store.revision
+        {
+            if !isPut { return nil }
         } else if !isPut || pair.version > 1 {
             // The key has existed, but a compaction has removed that version.
             fields.append(("old", .map([])))

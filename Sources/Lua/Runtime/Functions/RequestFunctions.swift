@@ -74,7 +74,9 @@ enum RequestFunctions {
         switch function {
         case .opSetValue:
             try only(.put)
-            scope.request.ops[index].value = try call.array(1, "value")
+            let value = try call.array(1, "value")
+            try context.checkForSecrets(PluginOp(kind: .put, key: before.key, value: value))
+            scope.request.ops[index].value = value
             scope.request.ops[index].ignoreValue = false
         case .opSetLease:
             try only(.put)

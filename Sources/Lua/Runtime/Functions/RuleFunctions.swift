@@ -3,7 +3,7 @@ import MoonraftKVCodec
 
 /// The host's side of ``RulePrelude``.
 enum RuleFunctions {
-    enum Part: Int64 { case existence, value, lease }
+    enum Part: Int64 { case existence, value, lease, cause }
 
     /// The lease of a key with a lifetime. The member chooses the real one after the last rule.
     private static let leaseOfLifetime: Int64 = -1
@@ -39,12 +39,15 @@ enum RuleFunctions {
         }
         let side = call.any(0) == .boolean(true) ? shown.new : shown.old
         let put = scope.request.ops[shown.change.position]
+        if shown.new != .missing, part == .existence || part == .cause { scope.rules.change?.hasShownContext = true }
         try ReadFunctions.carryOut(call, context) { () throws(TrackedStore.Failure) in
             switch part {
             case .existence where side == .stored:
                 call.push(try scope.storedPair(for: context.plugin) != nil)
             case .existence:
                 call.push(side == .written)
+            case .cause:
+                call.push(shown.cause.rawValue)
             case .lease:
                 call.push(try scope.lease(of: side, for: context.plugin))
             case .value where side == .written && !put.ignoreValue:
@@ -69,6 +72,7 @@ enum RuleFunctions {
         guard let position = scope.rules.change?.change.position else { throw HostError("there is no change") }
         let value = try call.array(0, "change.new.value")
         if RequestFunctions.isDerivedByOther(scope.request.ops[position], context) { return }
+        try context.checkForSecrets(PluginOp(kind: .put, key: scope.request.ops[position].key, value: value))
         scope.request.ops[position].value = value
         scope.request.ops[position].ignoreValue = false
         if scope.notes.hasSeenSecret { scope.request.ops[position].isSecret = true }

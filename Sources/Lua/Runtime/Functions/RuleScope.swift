@@ -30,6 +30,8 @@ struct ShownChange {
     var bytesRead = 0
     /// Whether the rules of this VM have it already.
     var isKnownToLua = false
+    /// Whether a rule has read `old` or `cause` of a put.
+    var hasShownContext = false
 
     /// The delete that follows when the lease of the new pair ends.
     var endOfLease: ShownChange {

@@ -6,9 +6,13 @@ extension VMContext {
     /// A script that goes through many keys writes about those that it has read last.
     private static let maxComparedSecrets = 128
 
+    func checkForSecrets(_ put: PluginOp) throws(HostError) {
+        if revealsSecret(put) { throw scope.refuse("it copies a secret value to a key that is not secret") }
+    }
+
     /// Whether a put has a secret value that the script has seen. A binding for secret keys has been checked as a whole, and
     /// doctor reports it if it was in force before that check.
-    func revealsSecret(_ put: PluginOp) -> Bool {
+    private func revealsSecret(_ put: PluginOp) -> Bool {
         let secrets = scope.environment.secrets
         guard scope.notes.hasSeenSecret, !put.value.isEmpty, !secrets.cover(put.key) else { return false }
         let stored = scope.notes.secretsRead.values.suffix(Self.maxComparedSecrets)

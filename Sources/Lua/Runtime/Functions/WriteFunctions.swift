@@ -35,9 +35,7 @@ enum WriteFunctions {
         guard author.mayWrite(op.key, op.rangeEnd), !op.key.starts(with: ScriptCall.keyPrefix) else {
             throw scope.refuse("it writes outside the prefixes in its manifest", detail: HookScope.shown(op.key))
         }
-        guard !context.revealsSecret(op) else {
-            throw scope.refuse("it copies a secret value to a key that is not secret")
-        }
+        try context.checkForSecrets(op)
         op.author = author
         if isPut, keepsLease(op, call.any(first + 2), context) {
             guard let lease = presentLease(of: op.key, context) else { return moonraft_vm_stop(call.vm) }

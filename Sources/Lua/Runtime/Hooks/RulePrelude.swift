@@ -6,7 +6,7 @@ enum RulePrelude {
         -- The change that the running rule has, and its two sides. The rules of a plugin share them.
         local change, old, new
         -- What `new` was before the rule could assign to it.
-        local given_value, given_lease
+        local given_value, given_lease, parsed_value
 
         local function outdated() error("a change is only valid during the call that received it", 3) end
         local function unknown(owner, name) error(("%s has no field '%s'"):format(owner, tostring(name)), 3) end
@@ -25,6 +25,7 @@ enum RulePrelude {
             if is_new then given_lease = found end
           elseif name == "json" then
             found = parsed(self.value)
+            if is_new then parsed_value = self.value end
           else
             unknown(is_new and "change.new" or "change.old", name)
           end
@@ -35,10 +36,33 @@ enum RulePrelude {
         local Change = {}
         function Change:__index(name)
           if name == "new" then return nil end
-          if name ~= "old" then unknown("change", name) end
+          if name ~= "old" and name ~= "cause" then unknown("change", name) end
           if self ~= change then outdated() end
+          if name == "cause" then return read(false, \(RuleFunctions.Part.cause.rawValue)) end
           if old == nil then old = read(false, \(RuleFunctions.Part.existence.rawValue)) and setmetatable({}, Side) end
           return old or nil
+        end
+
+        local function same(a, b)
+          if type(a) ~= "table" or type(b) ~= "table" then return a == b end
+          for key, item in next, a do if item ~= b[key] and not same(item, b[key]) then return false end end
+          for key in next, b do if a[key] == nil then return false end end
+          return true
+        end
+
+        -- Whether parsing has rounded a number, which encoding would then change.
+        local function is_rounded(document)
+          if type(document) ~= "table" then return math.type(document) == "float" and math.abs(document) >= 2 ^ 63 end
+          for _, item in next, document do if is_rounded(item) then return true end end
+          return false
+        end
+
+        -- The text of `new.json`, if the rule has edited that.
+        local function edited_json(document)
+          local before = parsed(parsed_value or new.value)
+          if same(document, before) then return nil end
+          if is_rounded(before) then error("the value has a number beyond 64 bits; edit it with json.set", 0) end
+          return json.encode(document)
         end
 
         -- Hands an edited value to the host, and passes on what the rule has returned.
@@ -46,22 +70,24 @@ enum RulePrelude {
           if rawget(change, "new") ~= new then error("a rule cannot replace change.new", 0) end
           if not new then return ... end
           if rawget(new, "lease") ~= given_lease then error("a rule cannot change a lease", 0) end
-          local value, document = rawget(new, "value"), rawget(new, "json")
-          if value ~= given_value then
+          local document = rawget(new, "json")
+          local text = may_edit and document ~= nil and edited_json(document)
+          if rawget(new, "value") ~= given_value then
             if not may_edit then error("only rule.mutate may edit a value", 0) end
-            edit(value)
-          elseif may_edit and document ~= nil then
-            local text, before = json.encode(document), parsed(new.value)
-            if before == nil or text ~= json.encode(before) then edit(text) end
+            if text and parsed_value ~= rawget(new, "value") then error("edit either value or json", 0) end
+            edit(text or rawget(new, "value"))
+          elseif text then
+            edit(text)
           end
           return ...
         end
 
         local function in_request(fn, may_edit)
-          return function(key, is_put, cause, author)
+          return function(key, is_put, author)
             if key then
-              old, new, given_value, given_lease = nil, is_put and setmetatable({}, Side) or nil, nil, nil
-              change = setmetatable({ key = key, new = new, cause = cause, author = author }, Change)
+              old, given_value, given_lease, parsed_value = nil, nil, nil, nil
+              new = is_put and setmetatable({}, Side) or nil
+              change = setmetatable({ key = key, new = new, author = author }, Change)
             end
             return finish(may_edit, fn(change))
           end

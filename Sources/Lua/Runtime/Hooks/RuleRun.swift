@@ -44,11 +44,10 @@ struct RuleRun {
         } catch TrackedStore.Failure.needsAppliedState where scope.storeView != nil {
             return .stopped
         } catch {
-            // No failure policy may let such a request pass.
             result = vm.reject(Self.reason(error as? TrackedStore.Failure))
         }
         if scope.storeView?.takeDamage() == true {
-            throw PluginVM.Failure(kind: .lua, message: "a stored record is damaged", isRejection: true)
+            throw scope.report(PluginVM.Failure(kind: .lua, message: "a stored record is damaged"), of: hook, plugin)
         }
         return result
     }
@@ -86,7 +85,8 @@ struct RuleRun {
 
     private func begin() throws(TrackedStore.Failure) -> (changes: [KeyChange], first: Int) {
         guard let progress = scope.replay.progress else {
-            let finder = ChangeFinder(request: scope.request) { () throws(TrackedStore.Failure) in
+            let finder = ChangeFinder(request: scope.request, isFinal: hook == .admitValidate) {
+                () throws(TrackedStore.Failure) in
                 try scope.storeBeforeRequest(for: plugin)
             }
             return (try finder.changes(in: rules.intervals), 0)
@@ -139,8 +139,6 @@ struct RuleRun {
         } else {
             shown.change.key.withUnsafeBytes { arguments.add(string: $0) }
             arguments.add(.boolean(shown.new != .missing))
-            var cause = shown.cause.rawValue
-            cause.withUTF8 { arguments.add(string: UnsafeRawBufferPointer($0)) }
         }
         scope.rules.change?.isKnownToLua = true
         return try vm.call(
@@ -155,12 +153,11 @@ struct RuleRun {
         let (result, isAboutPair) = try askNotingInputs(function)
         guard case .rejected = result, isAboutPair, let sides = scope.rules.change.map({ [$0.old, $0.new] }),
             sides.contains(.written), try scope.storedPair(for: plugin) != nil,
-            try sides[1] == .written || scope.lease(of: .stored, for: plugin) != 0, var shown = scope.rules.change
+            try sides[1] == .written || scope.lease(of: .stored, for: plugin) != 0, let shown = scope.rules.change
         else { return result }
         let reason = vm.reason
         let code = vm.rejectionCode
         scope.rules.change = shown.withStoredPair
-        shown.isKnownToLua = false
         defer { scope.rules.change = shown }
         // A rule that fails on the stored pair has not rejected it for this reason.
         let before = try? askNotingInputs(function)
@@ -174,8 +171,8 @@ struct RuleRun {
         return .accepted
     }
 
-    /// - Returns: also whether the rule has looked at nothing but the key and its pairs. Otherwise the stored pair would be
-    ///   rejected because of today's author, time or other keys, and every new violation would pass.
+    /// - Returns: also whether the rule has looked at nothing but the key and the written pair. Otherwise the stored pair could
+    ///   be rejected because of today's author, time or other keys, and every new violation would pass.
     private func askNotingInputs(_ function: Int32) throws(PluginVM.Failure) -> (
         result: PluginVM.Return, isAboutPair: Bool
     ) {
@@ -183,10 +180,12 @@ struct RuleRun {
         _ = moonraft_view_take_reads(scope.view)
         scope.circumstances = []
         scope.notes.hasRead = false
+        scope.rules.change?.isKnownToLua = false
+        scope.rules.change?.hasShownContext = false
         var inputs = Circumstances()
         defer { scope.circumstances = outer?.union(inputs) }
         let result = try ask(function)
         inputs = Circumstances(rawValue: moonraft_view_take_reads(scope.view)).union(scope.circumstances ?? [])
-        return (result, inputs.isEmpty && !scope.notes.hasRead)
+        return (result, inputs.isEmpty && !scope.notes.hasRead && scope.rules.change?.hasShownContext == false)
     }
 }

@@ -17,6 +17,9 @@ struct ChangeFinder {
     static let adviceToSplit = "delete fewer keys at once, such as one part of the prefix after the other"
 
     let request: PluginRequest
+    /// Whether no plugin can change the request any more. A write of the client then counts even if a later one replaces it,
+    /// because watchers and the history get both.
+    let isFinal: Bool
     /// The store before the request. A plain put never asks for it, and so needs no read index.
     let store: () throws(TrackedStore.Failure) -> TrackedStore
 
@@ -28,13 +31,13 @@ struct ChangeFinder {
         var found: [KeyChange] = []
         var places: [HashedKey: Int] = [:]
         func note(_ key: [UInt8], _ position: Int, isCovered: Bool) {
-            // One operation writes no key twice.
-            if ops.count > 1, let place = places.updateValue(found.count, forKey: HashedKey(bytes: key)) {
-                places[HashedKey(bytes: key)] = place
+            if let place = places[HashedKey(bytes: key)], !outlasts(ops[found[place].position], ops[position]) {
                 found[place].position = position
-            } else {
-                found.append(KeyChange(key: key, position: position, isCovered: isCovered))
+                return
             }
+            // One operation writes no key twice.
+            if ops.count > 1 { places[HashedKey(bytes: key)] = found.count }
+            found.append(KeyChange(key: key, position: position, isCovered: isCovered))
         }
         var branches: [Substring: Bool] = [:]
         var room = Self.maxDeletedKeys
@@ -45,23 +48,29 @@ struct ChangeFinder {
                 continue
             }
             let range = op.interval
-            for place in found.indices where range.contains(found[place].key) { found[place].position = position }
+            for change in found where range.contains(change.key) {
+                note(change.key, position, isCovered: change.isCovered)
+            }
             for common in intervals.compactMap(range.intersection) {
                 let keys = try store().allKeys(in: common, limit: room)
                 room -= keys.count
                 for key in keys { note(key, position, isCovered: true) }
             }
         }
-        // A delete of a missing key does nothing, and a put that keeps a part of a missing key fails.
+        // A delete of a missing key does nothing, and a put that keeps a part of a missing key fails its request.
         for place in found.indices where !found[place].isCovered {
             let op = ops[found[place].position]
             guard op.kind == .deleteRange || op.ignoreValue || op.ignoreLease else { continue }
-            if try store().range(found[place].key, [], limit: 1, keysOnly: true).keys.isEmpty {
-                found[place].position = -1
-            }
+            guard try store().range(found[place].key, [], limit: 1, keysOnly: true).keys.isEmpty else { continue }
+            if isFinal, op.kind == .put { return [] }
+            found[place].position = -1
         }
         found.removeAll { $0.position < 0 }
         return found
+    }
+
+    private func outlasts(_ earlier: PluginOp, _ later: PluginOp) -> Bool {
+        isFinal && earlier.author == nil && (earlier.kind == .put || later.kind == .put)
     }
 
     private func runs(_ path: String, known branches: inout [Substring: Bool]) throws(TrackedStore.Failure) -> Bool {

@@ -56,12 +56,12 @@ package struct PatternCheck {
         self.environment = environment
     }
 
-    /// The prefixes that the plugins are meant for, as far as they show: those of `match`, and those of the `rules` in the
+    /// The prefixes that the plugins are meant for, as far as they show: those of `match` or of their rules, and those of `rules` in the
     /// configuration, where the bundled plugins have them.
     package func prefixes() throws(PluginError) -> [String] {
         let found = try load(PluginUnderTest.TestClock(PluginClock.system.now())).plugins.flatMap { plugin in
             let rules = plugin.binding.config?["rules"]?.array ?? []
-            return (plugin.match.prefixes ?? []).map { String(decoding: $0, as: UTF8.self) }
+            return plugin.prefixes.map { String(decoding: $0, as: UTF8.self) }
                 + rules.compactMap { $0.table?["prefix"]?.string }
         }
         return Set(found.map { $0.isEmpty ? "/" : $0 }).sorted()
