@@ -92,8 +92,8 @@ def check_settings():
 
 def check_plugin_functions():
     """Every function declared for editors in plugins/types must be described in the plugin API reference."""
-    page = ROOT / "docs/plugins/reference.md"
-    pages = [page.with_name("functions.md"), *page.with_suffix("").glob("*.md")]
+    page = ROOT / "docs/plugins/functions.md"
+    pages = [page, *page.with_name("reference").glob("*.md")]
     described = "".join(each.read_text(encoding="utf-8") for each in pages)
     for declarations in sorted((ROOT / "plugins/types").glob("*.lua")):
         for name in re.findall(r"^function ([\w.:]+)\(", declarations.read_text(encoding="utf-8"), re.M):
