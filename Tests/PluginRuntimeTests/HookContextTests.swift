@@ -130,22 +130,23 @@ import Testing
         loop.beginRequest(hasReadIndex: false)
         #expect(loop.validate(put("/a"), alice) == .wait(for: .readIndex))
         // It stopped at `store.incr`, so the lease is not known yet.
-        var suspension = loop.suspend()
-        #expect(suspension.replay.wantedLease == nil)
+        let state = loop.state
+        loop.suspend()
+        #expect(state.replay?.wantedLease == nil)
         for (id, response) in [
             (Int64(1), PluginLease.Lookup.found(PluginLease(ttl: 60, remaining: 5, keyCount: 1, keys: [[97]]))),
             (2, .absent),
         ] {
-            loop.resume(suspension)
+            loop.turn(to: state)
             #expect(loop.validate(put("/a"), alice) == .wait(for: .lease))
-            suspension = loop.suspend()
-            #expect(suspension.replay.wantedLease == id)
-            suspension.replay.supply(response)
+            loop.suspend()
+            #expect(state.replay?.wantedLease == id)
+            state.replay?.supply(response)
             // Other requests run in the meantime.
             loop.beginRequest(hasReadIndex: false)
             _ = loop.validate(put("/b"), alice)
         }
-        loop.resume(suspension)
+        loop.turn(to: state)
         #expect(loop.validate(put("/a"), alice) == .deny(code: .invalidArgument, text: "plugin p: 11 60 5 1 a nil"))
         #expect(fixture.log.all.filter { $0.message == "asked" }.count == 1)
         let shared = loop.set.plugins[0].shared

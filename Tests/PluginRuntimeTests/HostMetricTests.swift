@@ -214,7 +214,7 @@ import Testing
             body: "for _, t in ipairs{ 'a', 'b', 'c' } do a:require{ key = t, exists = true, text = t } end",
             binding: "mode = \"\(mode)\"")
         _ = loop.validate(put("/a"), alice)
-        let outcome = try #require(loop.requestPreconditions).failed([1, 2], put("/a"), alice)
+        let outcome = try #require(loop.state.preconditions).failed([1, 2], put("/a"), alice)
         let isEnforced = mode == "enforce"
         #expect(outcome.denial?.message == (isEnforced ? "plugin p: b" : nil))
         #expect(outcome.decisions.map(\.detail?.text) == ["b", "c"])
@@ -225,7 +225,7 @@ import Testing
         let warning = loop.set.plugins[0].shared.recentWarning(now: fixture.environment.clock.monotonic())
         #expect((warning != nil) == (mode == "warn"))
         loop.beginRequest()
-        #expect(loop.requestPreconditions == nil && loop.records.isEmpty)
+        #expect(loop.state.preconditions == nil && loop.records.isEmpty)
     }
 
     @Test func aVMThatCannotStartIsTriedAgainAfterASecond() throws {

@@ -189,7 +189,7 @@ import Testing
         #expect(names { $0.footprint == .sideEffect } == effects)
         let reads = """
             kv.get kv.range kv.pairs kv.count kv.stats kv.first kv.age kv.revision kv.state lease.get :op.will_run \
-            :op.deleted :op.previous
+            :op.deleted :op.previous :id.may_write
             """
         #expect(names { $0.footprint == .readsStore } == reads)
     }
@@ -207,7 +207,7 @@ import Testing
             for i = 2, 256 do a:require{ key = 'k' .. i, exists = true, text = 't' } end
             fails('at most 256', a.require, a, { key = 'more', exists = true, text = 't' })
             """)
-        let outcome = try #require(loop.requestPreconditions).failed([0], put("/a"), alice)
+        let outcome = try #require(loop.state.preconditions).failed([0], put("/a"), alice)
         #expect(outcome.denial?.message == "plugin p: " + String(repeating: "t", count: 512))
         let members = try fixture.loop(
             hook: "admit_validate", body: "a:require{ key = 'k', exists = true, text = 't' }",
@@ -228,7 +228,7 @@ import Testing
               a:require(c)
             end
             """)
-        let preconditions = try #require(loop.requestPreconditions)
+        let preconditions = try #require(loop.state.preconditions)
         #expect(store.unmet(preconditions, by: put("/a")) == [6, 7])
         let delete = PluginRequest(rpc: .deleteRange, ops: [PluginOp(kind: .deleteRange, key: Array("/k".utf8))])
         #expect(store.unmet(preconditions, by: delete) == [6, 7, 8, 9])

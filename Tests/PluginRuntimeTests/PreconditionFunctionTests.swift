@@ -22,7 +22,7 @@ import Testing
         request.ops[0].lease = lease
         let decision = loop.validate(request, alice)
         guard case .allow = decision else { return decision }
-        guard let preconditions = loop.requestPreconditions else { return nil }
+        guard let preconditions = loop.state.preconditions else { return nil }
         let outcome = preconditions.failed(store.unmet(preconditions, by: request), request, alice)
         if !outcome.warnings.isEmpty { return .allow(warnings: outcome.warnings) }
         return outcome.denial.map(Decision.deny)

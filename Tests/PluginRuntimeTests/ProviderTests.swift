@@ -52,15 +52,16 @@ struct ProviderTests {
         -> String
     {
         let calls = ProviderCalls()
-        var earlier: HookChain.SideEffects?
+        var earlier = SideEffects()
         while true {
-            chain.beginRequest(earlier: earlier, providerCalls: calls)
+            chain.beginRequest(providerCalls: calls)
+            chain.state.sideEffects = earlier
             switch chain.validate(PluginRequest(rpc: .put, ops: [PluginOp(kind: .put, key: [1])]), identity ?? ann) {
             case .allow: return "allowed"
             case .deny: return chain.records.last?.detail?.text ?? ""
             case .wait:
                 guard calls.takeAwaited() != nil else { return "waits for nothing" }
-                earlier = chain.suspend().sideEffects
+                earlier = chain.state.sideEffects
                 provider.respond(status, body)
             }
         }
@@ -167,8 +168,8 @@ struct ProviderTests {
     }
 
     @Test func whereNothingCanWaitNoCallBegins() throws {
-        var put = PluginRequest(rpc: .put, ops: [PluginOp(kind: .put, key: [1])])
-        #expect(try chain("provider.get('x')").evaluate(&put, ann).decision == .wait(for: .provider))
+        let put = PluginRequest(rpc: .put, ops: [PluginOp(kind: .put, key: [1])])
+        #expect(PolicyRun(put, ann, through: try chain("provider.get('x')")).decision == .wait(for: .provider))
         #expect(provider.requests.isEmpty)
     }
 

@@ -65,7 +65,9 @@ import Testing
             """)
         loop.beginRequest(hasReadIndex: false)
         #expect(loop.validate(put("/reads"), alice) == .wait(for: .readIndex))
-        loop.resume(loop.suspend())
+        let state = loop.state
+        loop.suspend()
+        loop.turn(to: state)
         #expect(loop.validate(put("/reads"), alice) == .allow)
         for expected in [Decision.allow, .deny(code: .invalidArgument, text: "plugin p: denied")] {
             loop.beginRequest(hasReadIndex: false)
@@ -92,13 +94,14 @@ import Testing
         let (stopped, isChanged) = loop.mutate(&request, alice)
         #expect(stopped == .wait(for: .readIndex) && isChanged)
         #expect(request.ops[0].value == Array("01".utf8))
-        let suspension = loop.suspend()
+        let state = loop.state
+        loop.suspend()
         // Another request comes in between.
         var other = put("/b", "x")
         loop.beginRequest()
         #expect(loop.mutate(&other, alice).decision == .allow(warnings: ["first: first"]))
         store.put(Array("/suffix".utf8), Array("2".utf8))
-        loop.resume(suspension)
+        loop.turn(to: state)
         #expect(loop.mutate(&request, alice).decision == .allow(warnings: ["first: first"]))
         #expect(request.ops[0].value == Array("0123".utf8))
         #expect(loop.records.map(\.plugin.id) == ["first", "second", "third"])

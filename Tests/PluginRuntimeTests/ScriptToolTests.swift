@@ -81,7 +81,7 @@ import Testing
         var pool = LeasePool()
         var lastID = Int64(0)
         request.ops[0].ttl = 60
-        _ = try chain("").evaluate(&request, alice)
+        request = PolicyRun(request, alice, through: try chain("")).request
         _ = pool.lease(for: 60, keys: LeasePool.maxKeys - 1, now: 0) { 7 }
         _ = request.writeSet(reads: nil, preconditions: nil) {
             pool.lease(for: $0, keys: $1, now: 0) {
@@ -99,11 +99,10 @@ import Testing
 
     @Test func modeWarnAddsNothingAndSaysSo() throws {
         let chain = try chain("mode = \"warn\"\n")
-        var request = put("/from/a")
-        #expect(chain.evaluate(&request, alice).decision == .allow(warnings: ["p: would add 1 write"]))
-        #expect(request == put("/from/a") && chain.reads == nil)
-        request = add.request
-        guard case .deny(let status) = chain.evaluate(&request, alice, script: add).decision else {
+        let run = PolicyRun(put("/from/a"), alice, through: chain)
+        #expect(run.decision == .allow(warnings: ["p: would add 1 write"]))
+        #expect(run.request == put("/from/a") && chain.state.reads == nil)
+        guard case .deny(let status) = PolicyRun(add.request, alice, through: chain, script: add).decision else {
             Issue.record("a call has succeeded without its writes")
             return
         }
@@ -116,11 +115,11 @@ import Testing
         try fixture.package(
             "q", manifest: Self.manifest, lua: edits[changed].map { Self.lua.replacing(changed, with: $0) } ?? Self.lua)
         let chain = try chain("[[plugin]]\nname = \"q\"\nshadow_of = \"p\"\n")
-        var write = put("/from/a")
-        var call = add.request
-        #expect(chain.evaluate(&write, alice).decision.isAllowed && write.added.map(\.ttl) == [60])
-        #expect(chain.evaluate(&call, alice, script: add).result == Array(#"{"sum":2}"#.utf8))
-        #expect(call.ops.map(\.value) == [Array("2".utf8)] && chain.reads?.plugins == ["p"])
+        let write = PolicyRun(put("/from/a"), alice, through: chain)
+        #expect(write.decision.isAllowed && write.request.added.map(\.ttl) == [60])
+        let call = PolicyRun(add.request, alice, through: chain, script: add)
+        #expect(call.result == Array(#"{"sum":2}"#.utf8))
+        #expect(call.request.ops.map(\.value) == [Array("2".utf8)] && chain.state.reads?.plugins == ["p"])
         #expect(chain.set.plugins[1].shared.hookStatistics.reduce(0) { $0 + $1.differences } == differences)
     }
 
@@ -152,8 +151,8 @@ import Testing
         try fixture.package(
             "mover", manifest: "hooks = [\"admit_mutate\"]\npriority = 2000\n",
             lua: "return { admit_mutate = function(req) req:op(2):set_key('/elsewhere') end }")
-        var request = put("/from/a")
-        guard case .deny(let status) = try chain("[[plugin]]\nname = \"mover\"\n").evaluate(&request, alice).decision
+        let chain = try chain("[[plugin]]\nname = \"mover\"\n")
+        guard case .deny(let status) = PolicyRun(put("/from/a"), alice, through: chain).decision
         else {
             Issue.record("the write was moved")
             return

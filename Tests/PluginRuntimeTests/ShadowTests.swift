@@ -107,10 +107,11 @@ import Testing
             let loop = HookChain(set, storeView: past)
             loop.beginRequest()
             #expect(loop.validate(put("/a"), alice) == .wait(for: .lease))
-            var suspension = loop.suspend()
-            #expect(suspension.replay.wantedLease == 7)
-            suspension.replay.supply(.absent)
-            loop.resume(suspension)
+            let state = loop.state
+            loop.suspend()
+            #expect(state.replay?.wantedLease == 7)
+            state.replay?.supply(.absent)
+            loop.turn(to: state)
             #expect(loop.validate(put("/a"), alice).isAllowed == (old == counting))
             #expect(loop.records.count == 2 && differences(loop) == 1)
             for plugin in set.plugins {

@@ -30,10 +30,10 @@ import Testing
         #expect(hooks.deliver([event, .change("delete", Array("/k".utf8))], to: 0).isTaken)
         #expect(
             sinks.lines.lines == [
-                #"{"create_revision":4,"id":"9.1","key":"/k","lease":7,"mod_revision":9,"reason":"txn","revision":9,"#
-                    + #""source":"c1/d2","sub":1,"time":1.5,"type":"put","value":"v","version":3}"#,
-                #"{"id":"9.1","key":"/k","mod_revision":9,"reason":"txn","revision":9,"source":"c1/d2","sub":1,"#
-                    + #""time":1.5,"type":"delete"}"#,
+                #"{"cause":"client","create_revision":4,"id":"9.1","key":"/k","lease":7,"mod_revision":9,"#
+                    + #""reason":"txn","revision":9,"source":"c1/d2","sub":1,"time":1.5,"type":"put","value":"v","version":3}"#,
+                #"{"cause":"client","id":"9.1","key":"/k","mod_revision":9,"reason":"txn","revision":9,"#
+                    + #""source":"c1/d2","sub":1,"time":1.5,"type":"delete"}"#,
             ])
     }
 

@@ -78,7 +78,7 @@ import Testing
         let event = """
             local p = t.plugin{}
             local e = { type = 'put', id = 'i', revision = 9, sub = 1, time = 1.5, source = 's', key = 'k', value = 'v',
-              create_revision = 2, mod_revision = 3, version = 4, lease = 5, reason = 'txn' }
+              create_revision = 2, mod_revision = 3, version = 4, lease = 5, reason = 'txn', cause = 'client' }
             t.truthy(p:on_event{ e }.ok)
             t.equal(json.decode(p:sink('a')[1]), e)
             p:fail_sink('a', 'no space')

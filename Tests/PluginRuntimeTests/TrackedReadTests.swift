@@ -62,14 +62,17 @@ import Testing
     private func evaluate(_ seed: Int, over pending: PendingWrites?) throws -> Entry? {
         let call = ScriptCall(procedure: "p/run", arguments: Array("\(seed)".utf8))
         var request = call.request
-        chain.beginRequest(pending: pending)
+        chain.beginRequest()
+        chain.state.pending = pending
         let (decision, result) = chain.run(call, &request, alice)
         if decision == .wait(for: .appliedState) { return nil }
         try #require(decision.isAllowed, "\(decision) \(fixture.log.all)")
-        let writeSet = request.writeSet(reads: chain.reads, preconditions: nil) { _, _ in fatalError("no lifetime") }
+        let writeSet = request.writeSet(reads: chain.state.reads, preconditions: nil) { _, _ in
+            fatalError("no lifetime")
+        }
         return Entry(
             seed: seed, result: result, writeSet: try #require(writeSet),
-            ticket: chain.reads.flatMap { pending?.add(request.ops, after: $0) })
+            ticket: chain.state.reads.flatMap { pending?.add(request.ops, after: $0) })
     }
 
     private func apply(_ entry: Entry) -> ApplyError? {

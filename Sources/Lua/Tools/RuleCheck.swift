@@ -9,9 +9,8 @@ enum RuleCheck {
         let store = FakeStore()
         let chain = HookChain(set, storeView: store, isDryRun: true)
         func error(in request: PluginRequest) -> String? {
-            var request = request
-            _ = chain.evaluate(&request, PluginIdentity(user: "user", source: .core), asksAuthz: false)
-            return chain.records.first { $0.verdict == .error }?.detail?.text.trimmingPrefix("lua: ").description
+            let run = PolicyRun(request, PluginIdentity(user: "user", source: .core), through: chain, asksAuthz: false)
+            return run.records.first { $0.verdict == .error }?.detail?.text.trimmingPrefix("lua: ").description
         }
         for prefix in prefixes.sorted(by: { $0.lexicographicallyPrecedes($1) }) {
             let key = prefix + "key".utf8

@@ -77,22 +77,19 @@ final class ScanCall {
     private func evaluate(_ pair: PluginKeyValue, by plugin: String, _ identity: PluginIdentity) -> Bool {
         var op = PluginOp(kind: .put, key: pair.key, value: pair.value)
         op.lease = pair.lease
-        var put = PluginRequest(rpc: .put, ops: [op])
-        let chain = gate.dryRunPlugins
-        chain.onlyPlugin = plugin
-        defer { chain.onlyPlugin = nil }
-        if case .wait = chain.evaluate(&put, identity, asksAuthz: false).decision { return false }
-        if !note(chain.records, about: pair.key), let preconditions = chain.requestPreconditions {
-            check(preconditions, of: put, pair.key)
+        let put = PluginRequest(rpc: .put, ops: [op])
+        let run = PolicyRun(put, identity, through: gate.dryRunPlugins, asksAuthz: false, only: plugin)
+        if case .wait = run.decision { return false }
+        if run.objection == nil, let preconditions = run.preconditions {
+            check(preconditions, of: run, pair.key)
+        } else {
+            note(run, about: pair.key)
         }
         return true
     }
 
-    /// - Returns: whether one of the decisions is a finding.
-    private func note(_ decisions: [DecisionRecord], about key: [UInt8]) -> Bool {
-        guard let record = decisions.first(where: { [.deny, .wouldDeny, .error].contains($0.verdict) }) else {
-            return false
-        }
+    private func note(_ run: PolicyRun, about key: [UInt8]) {
+        guard let record = run.objection else { return }
         response.findings.append(
             .with {
                 $0.key = Data(key)
@@ -100,19 +97,21 @@ final class ScanCall {
                 $0.failed = record.verdict == .error
                 $0.text = record.detail?.text ?? ""
             })
-        return true
     }
 
     /// Only the state machine can evaluate conditions.
-    private func check(_ preconditions: RequestPreconditions, of put: PluginRequest, _ key: [UInt8]) {
+    private func check(_ preconditions: RequestPreconditions, of run: PolicyRun, _ key: [UInt8]) {
         var lease = Int64.max
-        let command = RequestCommand(put, preconditions) { seconds in
+        let command = RequestCommand(run.request, preconditions) { seconds in
             lease -= 1
             return SharedLease(id: lease, ttlSeconds: seconds, lifetimeSeconds: seconds)
         }
         let query = PendingQuery<DryRunResult?>(loopIndex: request.context.loop.index) { [self] response in
             switch response {
-            case .success(let result?): _ = note(preconditions.outcome(result.unmet).decisions, about: key)
+            case .success(let result?):
+                var run = run
+                run.settle(unmet: result.unmet)
+                note(run, about: key)
             case .failure(let error): failure = RPCStatus(error)
             case .success(nil): failure = .installingSnapshot
             }

@@ -20,7 +20,7 @@ extension Admission {
         case .leaseKeys: attachLeaseKeys()
         case .authz: evaluation?.authorize() ?? .allow
         case .script: evaluation?.runScript() ?? .allow
-        case .conflicts: evaluation?.hasWriteSet == true ? checkConflicts(message) : .allow
+        case .conflicts: checkConflicts(message)
         case .retry: .wait(for: .turn)
         case .admitMutate: mutate(message)
         case .chosenLeases: checkChosenLeases()
@@ -147,8 +147,8 @@ extension Admission {
             var decoded = if let script { script.call.request } else { try RequestOps.request(method, kind, message) }
             if isForced, decoded.rpc == .leaseRevoke { decoded = .expiry(of: decoded.lease) }
             decoded.isForced = isForced
-            evaluation = HookEvaluation(gate, method, decoded, caller, user: request.user, calledMethod: Method(call))
-            evaluation?.script = script
+            evaluation = HookEvaluation(
+                gate, method, decoded, caller, script: script, user: request.user, calledMethod: Method(call))
             return .allow
         } catch {
             return .deny(.undecodable(error))
@@ -184,7 +184,7 @@ extension Admission {
                     "moonraft: scripts attach keys to more than \(Self.maxChosenLeases) leases that the request does not name"
                 ))
         }
-        return evaluation?.suspend(for: .chosenLeases) ?? .allow
+        return .wait(for: .chosenLeases)
     }
 
     private static let maxChosenLeases = 128
@@ -200,8 +200,8 @@ extension Admission {
         if !state.warnings.isEmpty { request.context.observer.warn(call, state.warnings) }
         evaluation.noteTimes(on: call)
         request.trail = evaluation.record(state.rejection, traceID: call.trace?.id)
-        request.changes = evaluation.changes
-        return evaluation.requiredRecord == nil ? .allow : .wait(for: .auditRecord)
+        request.changes = evaluation.outcome?.changes
+        return evaluation.outcome?.requiredRecord == nil ? .allow : .wait(for: .auditRecord)
     }
 
     // MARK: Rejections
@@ -214,7 +214,7 @@ extension Admission {
         let user = request.user ?? (isUserUnchecked ? path.access.userIfKnown(call) : nil)
         // A request that failed the `decodingCost` check is too costly to decode.
         let decodable = check == .decodingCost ? UnsafeRawBufferPointer(start: nil, count: 0) : message
-        if evaluation?.isRecorded != true {
+        if evaluation?.outcome == nil {
             // The `authn` hooks must not see, and log, an invalid token twice.
             request.trail = path.gate?.trail(
                 call, method, decodable, user, isAllowed: false, asksPlugins: status != .invalidToken)

@@ -50,7 +50,7 @@ extension Admission {
                 resume(isInTime ? nil : context.isStopping ? RPCStatus(NodeError.stopped) : attempts.timeout)
             }
         case .auditRecord:
-            guard let record = evaluation?.requiredRecord, let gate = path.gate else {
+            guard let record = evaluation?.outcome?.requiredRecord, let gate = path.gate else {
                 preconditionFailure("a request to \(method) waits for an audit record, but has none")
             }
             gate.outbox.whenWritten(record, resume)
@@ -61,7 +61,7 @@ extension Admission {
     private func keepSideEffects() {
         let attempts = attempts ?? Attempts(call)
         self.attempts = attempts
-        evaluation?.keepSideEffects(in: attempts)
+        if let evaluation { attempts.sideEffects = evaluation.state.sideEffects }
     }
 
     private func waitForPlugins(until deadline: NIODeadline, _ resume: @escaping (RPCStatus?) -> Void) {

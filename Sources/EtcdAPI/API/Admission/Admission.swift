@@ -117,7 +117,7 @@ package final class Admission {
     {
         request.hasReadIndex = state.readIndex == .applied
         defer { if call.providerCalls != nil, isMessageOfStream { call.providerCalls = nil } }
-        if let attempts, let writeSet = evaluation?.writeSet {
+        if let attempts, let writeSet = evaluation?.outcome?.writeSet {
             writeSet.retry = (attempts, retry(message.array, completion))
         }
         if let rejection {

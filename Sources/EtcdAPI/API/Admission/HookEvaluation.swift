@@ -7,66 +7,88 @@ import MoonraftStateMachine
 import MoonraftThreads
 
 /// One request in the hooks of one set of plugins, from the first hook to the audit record of their decision.
+///
+///     decoded ─► authorizing ─► admitting ─► validated ─► cleared ─► recorded
+///                     └─────────────┴────────────┴─ a rejection ───────▲
 final class HookEvaluation {
+    private enum Phase {
+        /// No hook has run. The request may still wait for the keys of its leases.
+        case decoded
+        /// The request has the keys that only `authz` sees.
+        case authorizing
+        /// The script and the admission hooks run.
+        case admitting(hasChangedOperations: Bool)
+        /// All hooks have allowed the request. The draft is what its entry needs besides the message.
+        case validated(draft: PluginWriteSet?)
+        /// No other request holds it back.
+        case cleared(draft: PluginWriteSet, ProposedWriteSet)
+        case recorded(Outcome)
+    }
+
+    /// What the rest of the request needs from its evaluation.
+    struct Outcome {
+        var draft: PluginWriteSet?
+        var writeSet: ProposedWriteSet?
+        var preconditions: RequestPreconditions?
+        /// Nil unless plugins require or add anything.
+        var changes: PluginChanges?
+        /// The record that must be written before the request continues.
+        var requiredRecord: AuditRecord?
+    }
+
     private let gate: PolicyGate
     /// Captured at the start, because a reload replaces the gate's chain.
     private let chain: HookChain
     private let method: Method
     let identity: PluginIdentity
-    /// Nil without authentication, and for a request without a client.
-    private let user: SignedInUser?
     /// The method of the client's call, which may have made a request of another one.
     private let calledMethod: Method?
-    private(set) var request: PluginRequest
-    private var leases: RequestLeases?
-    /// Set while a hook waits.
-    private var suspension: HookChain.Suspension?
-    /// Nil if no script has run.
-    private var startedAt: Instant?
-    private var hasChangedOperations = false
-    /// Whether `request` still has the keys that only `authz` sees.
-    private var showsGuardedKeys = false
     /// The procedure, timer or job that the request runs.
-    var script: ScriptRequest?
-    /// Whether `request` holds the writes of that script.
-    private var hasRunScript = false
-    /// What the entry needs besides the message, after the last hook.
-    private(set) var draft: PluginWriteSet?
-    /// The decisions and preconditions of a dry run, once they are recorded.
-    private(set) var dryRun: (records: [DecisionRecord], preconditions: RequestPreconditions?)?
+    private let script: ScriptRequest?
+    let state = HookState()
 
+    private var phase = Phase.decoded
+    private(set) var request: PluginRequest
     /// The message that replaces the client's; nil if that is unchanged.
     private(set) var changedMessage: [UInt8]?
-    /// Set once nothing holds the request back.
-    private(set) var writeSet: ProposedWriteSet?
-    /// Set once the decision is recorded, if plugins require or add anything.
-    private(set) var changes: PluginChanges?
-    private(set) var isRecorded = false
-    /// The record that must be written before the request continues.
-    private(set) var requiredRecord: AuditRecord?
+    private var leases: RequestLeases?
+    /// Nil if no script has run.
+    private var startedAt: Instant?
 
+    /// - Parameter user: nil without authentication, and for a request without a client.
     init(
         _ gate: PolicyGate, _ method: Method, _ request: PluginRequest, _ identity: PluginIdentity,
-        user: SignedInUser?, calledMethod: Method?
+        script: ScriptRequest?, user: SignedInUser?, calledMethod: Method?
     ) {
-        self.user = user
+        self.script = script
         self.calledMethod = calledMethod
         self.gate = gate
         self.method = method
         self.request = request
         self.identity = identity
         chain = calledMethod == .dryRun ? gate.dryRunPlugins : gate.plugins
+        state.permissions = user?.permissions
+        state.mayPause = true
     }
 
+    /// Nil until the decision is recorded.
+    var outcome: Outcome? { if case .recorded(let outcome) = phase { outcome } else { nil } }
+
     /// Whether the plugins were replaced before the decision was recorded.
-    var isOutdated: Bool { !isRecorded && chain.set !== gate.plugins.set }
+    var isOutdated: Bool { outcome == nil && chain.set !== gate.plugins.set }
+
+    private var hasChangedOperations: Bool {
+        if case .admitting(let isChanged) = phase { isChanged } else { false }
+    }
+
+    /// Whether the request holds the writes of its script, which makes it a transaction.
+    private var hasRunScript: Bool { script != nil && request.rpc == .txn }
 
     // MARK: Leases
 
     var needsLeaseKeys: Bool {
         if request.rpc == .leaseRevoke, !chain.set.auditorsOfLeaseKeys.isEmpty { return true }
-        return request.usesLeases
-            && !chain.set.selects(request.rpc).isDisjoint(with: [.authz, .admitMutate, .admitValidate])
+        return request.usesLeases && chain.set.showsLeaseKeys(to: request.rpc)
     }
 
     var leaseIDs: [Int64] { RequestLeases.ids(in: request) }
@@ -85,23 +107,23 @@ final class HookEvaluation {
     }
 
     /// The lease for which the suspended hook waits.
-    var wantedLease: Int64? { suspension?.replay.wantedLease }
+    var wantedLease: Int64? { state.replay?.wantedLease }
 
     /// - Parameter lease: nil if the wanted lease does not exist.
-    func supply(_ lease: PluginLease?) { suspension?.replay.supply(lease.map { .found($0) } ?? .absent) }
+    func supply(_ lease: PluginLease?) { state.replay?.supply(lease.map { .found($0) } ?? .absent) }
 
     // MARK: Hooks
 
-    /// Prepares the chain. No other request may use it before the next hook has run.
-    ///
     /// - Parameter attempts: nil for the first evaluation of the request.
     func begin(_ leases: RequestLeases?, hasReadIndex: Bool, _ attempts: Attempts?, for call: ServerCall) {
         self.leases = leases
         leases?.attachGuardedKeys(to: &request)
-        showsGuardedKeys = leases != nil
-        chain.beginRequest(
-            hasReadIndex: hasReadIndex, pending: attempts?.needsAppliedState == true ? nil : gate.conflicts.pending,
-            earlier: attempts?.sideEffects, providerCalls: gate.providerCalls(of: call), mayPause: true)
+        phase = .authorizing
+        state.hasReadIndex = hasReadIndex
+        state.pending = attempts?.needsAppliedState == true ? nil : gate.conflicts.pending
+        state.providerCalls = gate.providerCalls(of: call)
+        if let attempts { state.sideEffects = attempts.sideEffects }
+        chain.turn(to: state)
         if request.endsLease, let keys = leases?[request.lease] {
             chain.track(keys, endedBy: request)
         }
@@ -112,12 +134,10 @@ final class HookEvaluation {
 
     func authorize() -> Decision { run { chain.authorize(request, identity) } }
 
-    /// Keeps the state of the chain during a wait that no hook has asked for.
-    func suspend(for dependency: Decision.Dependency) -> Decision { run { .wait(for: dependency) } }
-
     private func endAuthorization() {
-        if showsGuardedKeys { leases?.attachEndingKeys(to: &request) }
-        showsGuardedKeys = false
+        guard case .authorizing = phase else { return }
+        leases?.attachEndingKeys(to: &request)
+        phase = .admitting(hasChangedOperations: false)
     }
 
     /// Runs the procedure, timer or job. The following hooks see its writes as a transaction.
@@ -128,9 +148,8 @@ final class HookEvaluation {
             let (decision, result) = chain.run(script.call, &request, identity)
             script.notes = chain.scope.notes
             guard decision.isAllowed else { return decision }
-            hasRunScript = true
             script.result = result
-            script.revision = chain.reads?.revision
+            script.revision = state.reads?.revision
             return decision
         }
     }
@@ -140,11 +159,11 @@ final class HookEvaluation {
 
     /// Runs the `admit_mutate` hooks, then applies the server's own checks to what they have changed.
     func mutate(_ message: UnsafeRawBufferPointer) -> Decision {
-        if isEmptyScript { return .allow }
         endAuthorization()
+        if isEmptyScript { return .allow }
         let decision = run {
             let (decision, isChanged) = chain.mutate(&request, identity)
-            if isChanged { hasChangedOperations = true }
+            if isChanged { phase = .admitting(hasChangedOperations: true) }
             return decision
         }
         guard decision.isAllowed, hasChangedOperations else { return decision }
@@ -152,7 +171,7 @@ final class HookEvaluation {
     }
 
     /// The class that the last plugin has chosen, if any has.
-    var requestClass: RequestClass? { chain.records.last { $0.detail?.requestClass != nil }?.detail?.requestClass }
+    var requestClass: RequestClass? { state.records.last { $0.detail?.requestClass != nil }?.detail?.requestClass }
 
     /// Writes the client's operations as they are now into ``changedMessage``, and checks that again.
     private func rewrite(_ message: UnsafeRawBufferPointer) -> RPCStatus? {
@@ -171,7 +190,9 @@ final class HookEvaluation {
     func validate(_ message: UnsafeRawBufferPointer) -> Decision {
         let decision = isEmptyScript ? .allow : run { chain.validate(request, identity) }
         guard decision.isAllowed else { return decision }
-        if let rejection = draftWriteSet(message) { return .deny(rejection) }
+        let draft = draftWriteSet()
+        phase = .validated(draft: draft)
+        if draft?.leases.isEmpty == false, let rejection = rewrite(message) { return .deny(rejection) }
         do {
             if let replaced = try leases?.replacingUnknownLeases(request, message) { changedMessage = replaced }
         } catch {
@@ -183,31 +204,29 @@ final class HookEvaluation {
     }
 
     private func run(_ hooks: () -> Decision) -> Decision {
-        if let suspension = suspension.take() { chain.resume(suspension) }
-        chain.scope.permissions = user?.permissions
+        chain.turn(to: state)
         let decision = hooks()
-        chain.scope.permissions = nil
-        if case .wait = decision { suspension = chain.suspend() }
+        if case .wait = decision { chain.suspend() }
         return decision
     }
 
     // MARK: Write sets
 
-    var hasWriteSet: Bool { draft != nil }
+    private var draft: PluginWriteSet? { if case .validated(let draft) = phase { draft } else { nil } }
     var hasReads: Bool { draft?.reads.isEmpty == false }
 
-    private func draftWriteSet(_ message: UnsafeRawBufferPointer) -> RPCStatus? {
+    private func draftWriteSet() -> PluginWriteSet? {
         // Without a change, a read or a precondition there is nothing to add. That is the usual case.
         let missing = missingSubscribers
         guard
-            hasChangedOperations || script != nil || request.isForced || !missing.isEmpty || chain.reads != nil
-                || chain.requestPreconditions != nil || isSeenByDerivations
+            hasChangedOperations || script != nil || request.isForced || !missing.isEmpty || state.reads != nil
+                || state.preconditions != nil || isSeenByDerivations
         else {
             return nil
         }
         let now = Instant.now.uptime.inSeconds
-        draft = request.writeSet(
-            reads: isEmptyScript ? nil : chain.reads, preconditions: chain.requestPreconditions,
+        var draft = request.writeSet(
+            reads: isEmptyScript ? nil : state.reads, preconditions: state.preconditions,
             user: identity.user, call: script?.call.hook == .procedure ? script?.call.key : nil
         ) {
             // A dry run takes no room in a lease.
@@ -225,20 +244,20 @@ final class HookEvaluation {
         }
         if isSeenByDerivations {
             draft = draft ?? PluginWriteSet()
-            draft?.seenBy = chain.scope.seenBy
+            draft?.seenBy = state.seenBy
         }
-        return draft?.leases.isEmpty == false ? rewrite(message) : nil
+        return draft
     }
 
     private var isSeenByDerivations: Bool {
-        !chain.scope.seenBy.isEmpty && request.ops.contains { $0.kind == .put || $0.kind == .deleteRange }
+        !state.seenBy.isEmpty && request.ops.contains { $0.kind == .put || $0.kind == .deleteRange }
     }
 
     /// The plugins that do not see the keys which this request ends: it is forced, or their failure policy is open.
     private var missingSubscribers: [String] {
         guard request.ops.contains(where: { $0.kind == .deleteRange })
         else { return [] }
-        return chain.missingSubscribers
+        return chain.set.missingSubscribers(in: state.records)
     }
 
     /// Holds the request back if its entry would have a conflict, or if another member has claimed its keys. Otherwise
@@ -248,23 +267,23 @@ final class HookEvaluation {
     func checkConflicts(_ attempts: Attempts?, messageBytes: Int) -> Decision {
         guard var draft else { return .allow }
         let queue = gate.conflicts
-        let reads = draft.reads.isEmpty ? nil : chain.reads
+        let reads = draft.reads.isEmpty ? nil : state.reads
         if let attempts, let reads {
             let next = gate.context.status.appliedIndex.load(ordering: .relaxed) &+ 1
             attempts.footprint = ConflictQueue.Footprint(
                 settled: attempts.needsAppliedState ? draft.reads.map(\.interval) : [],
                 writes: ConflictQueue.Footprint.writes(of: request.ops))
-            attempts.sideEffects = chain.sideEffects
+            attempts.sideEffects = state.sideEffects
             if queue.blocks(attempts.footprint, seniority: attempts.seniority ?? .max) {
                 attempts.seniority = attempts.seniority ?? next
                 attempts.reader = reads.plugins[0]
-                return suspend(for: .turn)
+                return .wait(for: .turn)
             }
             draft.reservationMilliseconds = attempts.reservationMilliseconds(roundTrip: queue.roundTrip)
             draft.isRetry = attempts.losses > 0
         }
         draft.proposer = queue.proposer
-        let changer = chain.records.last { $0.verdict == .changed } ?? chain.records.last
+        let changer = state.records.last { $0.verdict == .changed } ?? state.records.last
         let plugin = draft.writes.last?.author ?? reads?.plugins.last ?? changer?.plugin.id ?? ""
         let proposed = ProposedWriteSet(draft, plugin: plugin, readers: reads?.plugins ?? [], of: chain.set)
         let size = proposed.encoded.count + (changedMessage?.count ?? messageBytes)
@@ -274,13 +293,8 @@ final class HookEvaluation {
             return .deny(RPCStatus(.invalidArgument, plugin: plugin, text))
         }
         if let reads { proposed.publish(request.ops, after: reads, in: queue) }
-        writeSet = proposed
+        phase = .cleared(draft: draft, proposed)
         return .allow
-    }
-
-    /// Call it while a hook waits for a new evaluation.
-    func keepSideEffects(in attempts: Attempts) {
-        if let suspension { attempts.sideEffects = suspension.sideEffects }
     }
 
     // MARK: Audit
@@ -288,7 +302,7 @@ final class HookEvaluation {
     /// Tells the call how long each hook took. Only the durations are known, so the spans follow each other up to now.
     func noteTimes(on call: ServerCall) {
         guard startedAt != nil || call.observer != nil else { return }
-        let records = suspension?.records ?? chain.records
+        let records = state.records
         let microseconds = records.reduce(0) { $0 + Int64($1.microseconds) }
         call.steps.add(.plugins, nanoseconds: microseconds * 1000)
         guard let trace = call.trace else { return }
@@ -304,23 +318,25 @@ final class HookEvaluation {
         }
     }
 
-    /// Creates the audit record of the decision. If the request must wait for it, it becomes ``requiredRecord``.
+    /// Creates the audit record of the decision, and completes ``outcome``.
     ///
     /// - Returns: the trail for the request's result; nil if no plugin needs one.
     func record(_ rejection: RPCStatus?, traceID: String?) -> AuditTrail? {
-        isRecorded = true
-        let preconditions = rejection == nil ? chain.requestPreconditions : nil
-        if preconditions != nil || writeSet != nil {
-            changes = PluginChanges(to: audited, of: identity, preconditions, writeSet)
+        var outcome = Outcome(draft: draft, preconditions: rejection == nil ? state.preconditions : nil)
+        if case .cleared(let draft, let writeSet) = phase {
+            outcome.draft = draft
+            outcome.writeSet = writeSet
+        }
+        if outcome.preconditions != nil || outcome.writeSet != nil {
+            outcome.changes = PluginChanges(to: audited, of: identity, outcome.preconditions, outcome.writeSet)
         }
         let decided = PolicyGate.Decided(
-            request: calledMethod == .dryRun ? audited.asDryRun : audited, identity: identity,
-            records: suspension?.records ?? chain.records,
-            rejection: rejection, hasChanges: changes != nil, statistics: statistics, startedAt: startedAt,
+            request: calledMethod == .dryRun ? audited.asDryRun : audited, identity: identity, records: state.records,
+            rejection: rejection, hasChanges: outcome.changes != nil, statistics: statistics, startedAt: startedAt,
             traceID: traceID)
-        if calledMethod == .dryRun { dryRun = (decided.records, preconditions) }
         let (required, trail) = gate.record(decided)
-        requiredRecord = required
+        outcome.requiredRecord = required
+        phase = .recorded(outcome)
         return trail
     }
 

@@ -20,7 +20,7 @@ final class Attempts {
     /// Whether the next evaluation must not see pending writes.
     var needsAppliedState = false
     var footprint = ConflictQueue.Footprint()
-    var sideEffects = HookChain.SideEffects()
+    var sideEffects = SideEffects()
     /// The plugin whose reads are the reason to wait.
     var reader = ""
 

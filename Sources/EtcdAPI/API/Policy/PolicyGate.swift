@@ -81,7 +81,7 @@ package final class PolicyGate {
     /// Whether a plugin is bound to a put. If the put names a lease, the other keys of the lease count too.
     func selects(_ put: PutRequestView) -> Bool {
         refreshIfReloaded()
-        if put.lease != 0 { return !plugins.set.selects(.put).isEmpty }
+        if put.lease != 0, plugins.set.showsLeaseKeys(to: .put) { return true }
         return plugins.set.selectsAny(.put, key: put.key, rangeEnd: UnsafeRawBufferPointer(start: nil, count: 0))
     }
 

@@ -27,6 +27,7 @@ final class DryRunCall {
 
     private var context: LoopContext { request.context }
     private var evaluation: HookEvaluation? { admission.evaluation }
+    private var outcome: HookEvaluation.Outcome? { evaluation?.outcome }
 
     static func serve(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let (method, write) = try Self.write(in: message)
@@ -85,7 +86,7 @@ final class DryRunCall {
     /// Applies the limits of a real write, but waits for no space and raises no alarm.
     private func check(_ entry: [UInt8]) {
         if context.isTooLarge(entry) { return finish(.requestTooLarge) }
-        let cost = context.cost(of: entry, added: evaluation?.draft?.writes)
+        let cost = context.cost(of: entry, added: outcome?.draft?.writes)
         if let rejection = context.rejection(of: entry, costing: cost) { return finish(rejection) }
         let space = context.quota.verdict(on: cost, of: request.indexUser)
         if space == .diskFull { return finish(.diskFull) }
@@ -104,14 +105,14 @@ final class DryRunCall {
             Command.encode(kind: kind, body: $0, caller: request.caller, activation: request.activation)
         }
         return Command.entry(
-            command, preconditions: evaluation?.dryRun?.preconditions?.encoded, writeSet: evaluation?.draft?.encoded)
+            command, preconditions: outcome?.preconditions?.encoded, writeSet: outcome?.draft?.encoded)
     }
 
     private func checked(_ result: DryRunResult) {
-        let outcome = evaluation?.dryRun?.preconditions?.outcome(result.unmet)
-        response.warnings += outcome?.warnings ?? []
+        let unmet = outcome?.preconditions?.outcome(result.unmet)
+        response.warnings += unmet?.warnings ?? []
         response.succeeded = result.succeeds
-        if let error = result.error { return finish(outcome?.denial ?? RPCStatus(error), outcome?.decisions ?? []) }
+        if let error = result.error { return finish(unmet?.denial ?? RPCStatus(error), unmet?.decisions ?? []) }
         let writes = (evaluation?.request.ops ?? sent).enumerated().filter { _, op in
             (op.kind == .put || op.kind == .deleteRange) && (op.path.isEmpty || result.paths.contains(op.path))
         }
@@ -120,7 +121,7 @@ final class DryRunCall {
         } then: { [self] described in
             response.writes = described
             response.moreWrites = Int64(writes.count - described.count)
-            finish(.ok, outcome?.decisions ?? [])
+            finish(.ok, unmet?.decisions ?? [])
         }
     }
 
@@ -148,7 +149,7 @@ final class DryRunCall {
     /// - Parameter later: the decisions about preconditions.
     private func finish(_ status: RPCStatus, _ later: [DecisionRecord] = []) {
         request.path.decide(for: request.call) { [self] in
-            request.call.isOpen && evaluation?.dryRun != nil && request.isFromAdministrator
+            request.call.isOpen && outcome != nil && request.isFromAdministrator
         } then: { [self] in
             respond(status, later, toAdministrator: $0)
         }
@@ -159,7 +160,7 @@ final class DryRunCall {
         response.header = context.generatedHeader()
         response.code = Int32(status.code.rawValue)
         response.message = status.message
-        if let records = evaluation?.dryRun?.records, toAdministrator {
+        if let records = evaluation?.state.records, toAdministrator {
             if status.code == .ok { response.result = String(decoding: admission.script?.result ?? [], as: UTF8.self) }
             response.decisions = (records + later).map { record in
                 .with {

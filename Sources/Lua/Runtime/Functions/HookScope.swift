@@ -14,10 +14,8 @@ package final class HookScope {
     /// Whether a dry run counts from zero, so that no limit is reached.
     package var ignoresCounts = false
 
-    /// Whether the store has every write that was acknowledged before the request arrived. If not, a request hook is
-    /// suspended before it reads the store, and runs again later from the beginning
-    /// (``HostFunction/footprint``).
-    var hasReadIndex = true
+    /// Of the request whose hook is running.
+    package internal(set) var state = HookState()
     /// The state that the running hook keeps if it must run again.
     package var replay = HookReplay()
     /// The result of the last `incr`.
@@ -33,33 +31,20 @@ package final class HookScope {
     package var metadata: [(name: String, value: String)] = []
     /// Whether an `authn` hook runs. ``identity`` is then that of an earlier request.
     var isAuthenticating = false
-    /// The request's calls of providers; nil if it cannot wait for one.
-    var providerCalls: ProviderCalls?
     /// Valid during `audit` only.
     package var record: AuditRecord?
 
     /// Values of the events that the running `on_event` hook has received.
     var eventValues: [[UInt8]] = []
 
-    /// Number and bytes of the preconditions of earlier hooks for the same request.
-    var earlierPreconditions = 0
-    var earlierPreconditionBytes = 0
     /// The bytes of all added writes of the request.
     var addedBytes = 0
 
     /// Whether the reads of the running hook are tracked.
     var tracksReads = false
-    /// The tracked reads of all hooks of the request.
-    var reads: ReadSet?
-    /// The derivations whose plugins have seen all that the request does to their sources.
-    package internal(set) var seenBy: [Derivation.Fingerprint] = []
-    /// The writes of other requests that tracked reads see; nil if they see only applied ones.
-    var pending: PendingWrites?
     /// The writes of earlier scripts that the running hook sees, because it writes the same keys.
     var visibleWrites: [PluginOp] = []
     var rules = RuleScope()
-    /// What the roles of the cluster allow the caller; nil if they do not restrict it.
-    package var permissions: UserPermissions?
     /// Asks the `authz` hooks of the set, in other VMs; nil if it has none.
     var authorizes: ((PluginRequest, PluginIdentity) -> Bool)?
     /// The procedure, timer or job that runs, and the string that it has returned.
@@ -233,12 +218,12 @@ package final class HookScope {
         if seesRequest && rules.requestWrites == nil {
             rules.requestWrites = RequestWrites(rules.forcedWrites + request.ops)
         }
-        if tracksReads && reads == nil { reads = ReadSet(revision: store.revision) }
+        if tracksReads && state.reads == nil { state.reads = ReadSet(revision: store.revision) }
         let isIndexed = visibleWrites.isEmpty && notes.added.count >= WriteIndex.minWrites
         if isIndexed { notes.addedIndex.update(notes.added) }
         return TrackedStore(
-            store: store, reads: tracksReads ? reads : nil, reader: plugin.mode == .enforce ? plugin.id : nil,
-            pending: tracksReads ? pending : nil, ops: request.ops,
+            store: store, reads: tracksReads ? state.reads : nil, reader: plugin.mode == .enforce ? plugin.id : nil,
+            pending: tracksReads ? state.pending : nil, ops: request.ops,
             requestWrites: seesRequest ? rules.requestWrites : nil,
             ownWrites: visibleWrites.isEmpty ? notes.added : visibleWrites + notes.added,
             ownIndex: isIndexed ? notes.addedIndex : nil)

@@ -10,7 +10,7 @@ enum PermissionFunctions {
         call.charge(scope.authorizes == nil ? 50 : 500)
         // Timers and expiries have no caller whose permissions a script could pass on.
         guard scope.identity.source != .timer, scope.identity.source != .member,
-            key.withUnsafeBytes({ scope.permissions?.allows(.write, key: $0) }) != false
+            key.withUnsafeBytes({ scope.state.permissions?.allows(.write, key: $0) }) != false
         else { return call.push(false) }
         let start = moonraft_monotonic_nanoseconds()
         let put = PluginRequest(rpc: .put, ops: [PluginOp(kind: .put, key: key)])

@@ -65,12 +65,11 @@ enum PreconditionFunctions {
         call.charge(50 * precondition.alternatives.count)
         // A hook often sets the same precondition for several operations.
         if scope.notes.preconditions.contains(precondition) { return }
-        guard scope.earlierPreconditions + scope.notes.preconditions.count < Precondition.maxCount else {
+        guard scope.state.required.count + scope.notes.preconditions.count < Precondition.maxCount else {
             throw HostError("a request has at most \(Precondition.maxCount) requirements")
         }
-        let bytes = scope.notes.preconditions.reduce(scope.earlierPreconditionBytes + precondition.bytes) {
-            $0 + $1.bytes
-        }
+        let earlierBytes = scope.state.required.reduce(0) { $0 + $1.precondition.bytes }
+        let bytes = scope.notes.preconditions.reduce(earlierBytes + precondition.bytes) { $0 + $1.bytes }
         guard bytes <= Precondition.maxBytes else {
             throw HostError("the requirements of a request have at most \(Precondition.maxBytes >> 10) KiB")
         }

@@ -45,11 +45,11 @@ enum ProviderFunctions {
         of request: ProviderRequest, _ provider: any Provider, _ scope: HookScope
     ) throws(HostError) -> (ProviderResult, isCached: Bool)? {
         let isAnonymous = scope.isAuthenticating || scope.identity.source == .none
-        var call = scope.providerCalls?.earlierCall(request, of: provider)
+        var call = scope.state.providerCalls?.earlierCall(request, of: provider)
         if call == nil {
             if let cached = provider.cachedResult(of: request, isAnonymous: isAnonymous) { return (cached, true) }
             do {
-                call = try scope.providerCalls?.begin(
+                call = try scope.state.providerCalls?.begin(
                     request, of: provider, isAnonymous: isAnonymous, mayDiffer: scope.notes.hasRead)
             } catch {
                 throw scope.refuse(error.message)
@@ -57,7 +57,7 @@ enum ProviderFunctions {
         }
         guard let call else { return nil }
         if let result = call.result { return (result, false) }
-        scope.providerCalls?.wait(for: call)
+        scope.state.providerCalls?.wait(for: call)
         return nil
     }
 

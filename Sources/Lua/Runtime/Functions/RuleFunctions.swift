@@ -88,7 +88,7 @@ enum RuleFunctions {
 extension HookScope {
     /// The store without the writes of the request.
     func storeBeforeRequest(for plugin: LoadedPlugin) throws(TrackedStore.Failure) -> TrackedStore {
-        guard hasReadIndex, let storeView else { throw .needsAppliedState }
+        guard state.hasReadIndex, let storeView else { throw .needsAppliedState }
         var store = trackedStore(storeView, for: plugin, seesRequest: false)
         store.ownWrites = []
         return store

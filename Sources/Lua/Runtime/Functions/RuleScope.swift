@@ -6,8 +6,6 @@ struct RuleScope {
     /// What the member deletes by itself, while the request has only what scripts have added to that.
     var forcedWrites: ArraySlice<PluginOp> = []
     var judgesLargeDelete = false
-    /// Whether the request can wait while others run.
-    var mayPause = false
 }
 
 /// The change that a rule of a request is judging.

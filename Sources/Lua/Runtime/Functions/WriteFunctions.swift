@@ -68,7 +68,7 @@ enum WriteFunctions {
 
     private static func append(_ op: PluginOp, to scope: HookScope) throws(HostError) {
         let earlier = scope.request.added
-        let limit = PluginWriteSet.maxWrites + (scope.reads?.extraLimit ?? 0)
+        let limit = PluginWriteSet.maxWrites + (scope.state.reads?.extraLimit ?? 0)
         guard earlier.count + scope.notes.added.count < limit else {
             throw scope.refuse(size: "it adds more than \(limit) writes to one request")
         }

@@ -12,7 +12,7 @@ extension HookChain {
         scope.password = nil
         scope.token = nil
         scope.pendingKeys = nil
-        scope.providerCalls = request.providerCalls
+        scope.state.providerCalls = request.providerCalls
         scope.isAuthenticating = true
         defer { scope.isAuthenticating = false }
         var asked = links[0]

@@ -3,20 +3,20 @@
 
 extension HookChain {
     /// Skips the first hooks of a request for as long as their caches allow it, and records their decisions. Call it
-    /// after ``beginRequest(hasReadIndex:)``, for a request without the keys of leases.
+    /// before the first hook, for a request without the keys of leases.
     ///
     /// - Returns: whether any hook must still run.
     package func skipCachedHooks(_ request: PluginRequest, _ identity: PluginIdentity) -> Bool {
         if let index = firstUncached(.authz, request, identity) {
-            start = Position(hook: .authz, index: index)
+            state.start = HookState.Position(hook: .authz, index: index)
         } else if set.selects(request.rpc).contains(.admitMutate) {
-            start = Position(hook: .admitMutate, index: 0)
+            state.start = HookState.Position(hook: .admitMutate, index: 0)
         } else if let index = firstUncached(.admitValidate, request, identity) {
-            start = Position(hook: .admitValidate, index: index)
+            state.start = HookState.Position(hook: .admitValidate, index: index)
         } else {
-            start = Position(hook: .audit, index: 0)
+            state.start = HookState.Position(hook: .audit, index: 0)
         }
-        return start.hook != .audit
+        return state.start.hook != .audit
     }
 
     private func firstUncached(_ hook: PluginHook, _ request: PluginRequest, _ identity: PluginIdentity) -> Int? {
@@ -28,7 +28,7 @@ extension HookChain {
             guard link.vm.hasCacheHit, !link.isOpen else { return index }
             if records.isEmpty { scope.show(identity, request) }
             guard link.vm.lookUpCache(hook) else { return index }
-            records.append(
+            state.records.append(
                 DecisionRecord(plugin: link.plugin.label, hook: hook, verdict: .allow, microseconds: 0, detail: nil))
         }
         return nil

@@ -5,7 +5,7 @@ import MoonraftKVCodec
 import MoonraftStateMachine
 
 extension HookChain {
-    /// Updates ``HookScope/seenBy`` after an enforced plugin has allowed the request in a hook that can write.
+    /// Updates ``HookState/seenBy`` after an enforced plugin has allowed the request in a hook that can write.
     ///
     /// - Parameters:
     ///   - before: the operations before that hook.
@@ -15,9 +15,9 @@ extension HookChain {
             let isOwn = derivation.plugin == plugin.id && !unclaimed.contains(where: derivation.prefixes.contains)
             let ownHookHasRun = isOwn && hook == .admitMutate
             if !ownHookHasRun, scope.isChanged, !derivation.hasSameSourceWrites(before, scope.request.ops) {
-                scope.seenBy.removeAll { $0 == derivation.fingerprint }
-            } else if isOwn, !ownHookHasRun || plugin.subscribesToEnds, !scope.seenBy.contains(derivation.fingerprint) {
-                scope.seenBy.append(derivation.fingerprint)
+                state.seenBy.removeAll { $0 == derivation.fingerprint }
+            } else if isOwn, !ownHookHasRun || plugin.subscribesToEnds, !state.seenBy.contains(derivation.fingerprint) {
+                state.seenBy.append(derivation.fingerprint)
             }
         }
     }

@@ -17,7 +17,7 @@ extension HookChain {
             let name = HookScope.shown(Array(script.name.utf8))
             return (.deny(RPCStatus(.notFound, "moonraft: there is no \(script.hook.name) \"\(name)\"")), nil)
         }
-        start = .first
+        state.start = .first
         scope.request = request
         scope.script = script
         scope.scriptResult = nil
@@ -39,42 +39,10 @@ extension HookChain {
         request.rpc = .txn
         request.ops = Array(scope.request.added)
         // Without a write, no entry would check what the script has read.
-        if request.ops.isEmpty && reads?.dependsOnPendingWrites == true { return (.wait(for: .appliedState), nil) }
+        if request.ops.isEmpty && state.reads?.dependsOnPendingWrites == true {
+            return (.wait(for: .appliedState), nil)
+        }
         return (.allow(warnings: warnings), scope.scriptResult)
-    }
-
-    /// Runs all hooks of a request at once, for a store that is never behind. It stops at the first one that does not
-    /// allow the request.
-    ///
-    /// - Parameters:
-    ///   - script: the procedure, timer or job that the request runs.
-    ///   - ending: the keys of the lease that the request ends.
-    package func evaluate(
-        _ request: inout PluginRequest, _ identity: PluginIdentity, script: ScriptCall? = nil, ending: LeaseKeys? = nil,
-        asksAuthz: Bool = true
-    ) -> (decision: Decision, result: [UInt8]?) {
-        beginRequest()
-        if let ending { track(ending, endedBy: request) }
-        var decision: Decision = .allow
-        var warnings = [String]()
-        var result = [UInt8]?.none
-        func continues(_ next: Decision) -> Bool {
-            decision = next
-            guard case .allow(let more) = next else { return false }
-            warnings += more
-            return true
-        }
-        guard !asksAuthz || continues(authorize(request, identity)) else { return (decision, nil) }
-        request.dropLeaseKeys()
-        if let script {
-            (decision, result) = run(script, &request, identity)
-            scriptNotes = scope.notes
-            guard continues(decision), !request.ops.isEmpty else { return (decision, result) }
-        }
-        guard continues(mutate(&request, identity).decision), continues(validate(request, identity)) else {
-            return (decision, nil)
-        }
-        return (.allow(warnings: warnings), result)
     }
 
     /// Why a script that has returned has no valid result.

@@ -51,17 +51,17 @@ extension HookChain {
         let before = scope.request.ops
         let noted = records.count
         // Each version has its own replay, because any of them can wait.
-        var replays = (resumed ?? HookReplay()).separated(link.shadows.count + 1)
+        var replays = (state.replay ?? HookReplay()).separated(link.shadows.count + 1)
         func runPart(_ i: Int, _ part: Link, _ warnings: inout [String]) -> Decision? {
             discardedOps = nil
-            resumed = replays[i]
+            state.replay = replays[i]
             let decision = runOne(hook, part, position, &warnings)
-            resumed = nil
+            state.replay = nil
             replays[i] = scope.replay
             guard case .wait? = decision else { return decision }
             // All of them run again.
             scope.replay = HookReplay(together: replays, waiting: i)
-            records.removeLast(records.count - noted)
+            state.records.removeLast(records.count - noted)
             return decision
         }
         var responses: [(shadow: Link, result: VersionResult?)] = []
@@ -77,7 +77,9 @@ extension HookChain {
         if case .wait? = decision { return decision }
         guard !scope.isDryRun, let own = runs ? lastResponse() : VersionResult(ops: before) else { return decision }
         for (shadow, result) in responses {
-            guard let result, result.differs(from: own), reportsFirst(.difference, of: shadow) else { continue }
+            guard let result, result.differs(from: own), state.sideEffects.reportsFirst(.difference, of: shadow) else {
+                continue
+            }
             shadow.vm.counters.differed(hook)
             let original = own.described(besides: result)
             let text = result.described(besides: own)
@@ -101,7 +103,7 @@ extension HookChain {
         let (outcome, own) = identify(link, request, cacheKey)
         switch outcome {
         case .needsReadIndex, .needsProvider:
-            records.removeLast(records.count - noted)
+            state.records.removeLast(records.count - noted)
             return outcome
         default: break
         }

@@ -5,38 +5,18 @@ import MoonraftStateMachine
 /// Runs the request hooks of one event loop, or of the worker that checks passwords. It has one VM for each binding and
 /// needs no lock. Confined to its owner's thread.
 ///
-/// For each request call ``beginRequest(hasReadIndex:)``, then the stages in the order of docs/plugins/guide.md.
-/// ``records`` then has the decisions for the audit record.
+/// Give it the ``HookState`` of a request, and call the stages in the order of docs/plugins/guide.md. The state then has the
+/// decisions for the audit record.
 package final class HookChain {
     package let set: PluginSet
     package let role: VMRole
 
-    /// The decisions since ``beginRequest(hasReadIndex:)``, in order.
-    package internal(set) var records: [DecisionRecord] = []
-
-    /// What the hooks since ``beginRequest(hasReadIndex:)`` require.
-    private var preconditions: [RequestPreconditions.Item] = [] {
-        didSet {
-            scope.earlierPreconditions = preconditions.count
-            scope.earlierPreconditionBytes = preconditions.reduce(0) { $0 + $1.precondition.bytes }
-        }
-    }
-
-    /// Where the next run of a chain begins. The hooks before it have allowed the request.
-    var start = Position.first
-    /// Where the last hook was suspended.
-    private var stop = Position.first
-
     package let scope: HookScope
-    /// The state that the first hook of a resumed request keeps from its last run.
-    var resumed: HookReplay?
     private let vms: [PluginVM?]
     /// By request hook, in the order in which they run.
     let links: [[Link]]
     /// The procedures, timers and jobs, by the id of their binding.
     let scriptLinks: [String: [PluginHook: Link]]
-    /// The side effects of the hooks so far, including those of earlier evaluations of the same request.
-    package internal(set) var sideEffects = SideEffects()
     package let clock: PluginClock
     /// Used by ``authenticate(_:)``.
     var tokens = TokenCache()
@@ -47,36 +27,12 @@ package final class HookChain {
     var discardedOps: [PluginOp]?
     /// The traceback of the failure that is being decided about.
     private var traceback: [String] = []
-    /// What the script of the last ``evaluate(_:_:script:ending:asksAuthz:)`` has noted.
-    package internal(set) var scriptNotes = HookNotes()
-    /// If set, only the binding with this id runs.
-    package var onlyPlugin: String?
     /// The identity that the last `authn` hook returned.
     var foundIdentity: PluginIdentity?
 
-    /// A position in the hooks of a request.
-    struct Position {
-        static let first = Position(hook: .authz, index: 0)
-
-        let hook: PluginHook
-        let index: Int
-        /// The warnings of the earlier plugins in this chain.
-        var warnings: [String] = []
-    }
-
-    /// The state of a request while one of its hooks waits. Other requests use the chain in the meantime.
-    package struct Suspension {
-        fileprivate let position: Position
-        fileprivate let preconditions: [RequestPreconditions.Item]
-        fileprivate let reads: ReadSet?
-        fileprivate let pending: PendingWrites?
-        fileprivate let seenBy: [Derivation.Fingerprint]
-        fileprivate let providerCalls: ProviderCalls?
-        package let sideEffects: SideEffects
-        package let records: [DecisionRecord]
-        /// The state that the suspended hook keeps for its next run.
-        package var replay: HookReplay
-    }
+    /// Of the present request.
+    package var state: HookState { scope.state }
+    package var records: [DecisionRecord] { state.records }
 
     /// One hook of one plugin.
     final class Link {
@@ -153,84 +109,39 @@ package final class HookChain {
     /// Sets what `kv.*` reads, after another thread has created the VMs. It is held weakly.
     package func attach(_ storeView: any PluginStoreView) { scope.storeView = storeView }
 
-    /// Starts a request.
-    ///
-    /// - Parameters:
-    ///   - hasReadIndex: whether the store has every write that was acknowledged before the request arrived. If not, the
-    ///     hooks run up to the first one that reads the store.
-    ///   - pending: the writes that tracked reads see besides the applied ones.
-    ///   - earlier: from the previous evaluation of this request.
-    ///   - providerCalls: nil if the request cannot wait for a provider. Its hooks then only get cached responses.
-    ///   - mayPause: whether rules may interrupt a long run with ``Decision/Dependency/otherRequests``.
-    package func beginRequest(
-        hasReadIndex: Bool = true, pending: PendingWrites? = nil, earlier: SideEffects? = nil,
-        providerCalls: ProviderCalls? = nil, mayPause: Bool = false
-    ) {
-        scope.rules.mayPause = mayPause
-        if scope.reads != nil { scope.reads = nil }
-        if set.mayEvaluateAgain {
-            scope.providerCalls = providerCalls
-            scope.pending = pending
-            sideEffects = earlier ?? SideEffects()
-            scope.seenBy = []
-        }
-        scope.hasReadIndex = hasReadIndex
-        resumed = nil
-        start = .first
-        records = []
-        if !preconditions.isEmpty { preconditions = [] }
+    /// Starts a request that is evaluated in one go.
+    package func beginRequest(hasReadIndex: Bool = true, providerCalls: ProviderCalls? = nil) {
+        scope.state = HookState()
+        state.hasReadIndex = hasReadIndex
+        state.providerCalls = providerCalls
     }
 
-    /// Makes the request depend on the keys of the lease that it ends, if an enforced plugin decides by them. Call it after
-    /// ``beginRequest(hasReadIndex:pending:earlier:providerCalls:)``.
+    /// Turns to a request. If it was suspended, the next run of that chain begins with the suspended hook.
+    package func turn(to state: HookState) { scope.state = state }
+
+    /// Puts the request aside after a chain has returned ``Decision/wait(for:)``. Each wait after which a hook continues
+    /// includes a read index.
+    package func suspend() {
+        state.replay = scope.replay
+        state.hasReadIndex = true
+        beginRequest()
+    }
+
+    /// Makes the request depend on the keys of the lease that it ends, if an enforced plugin decides by them. Call it before
+    /// the first hook.
     package func track(_ keys: LeaseKeys, endedBy request: PluginRequest) {
         let reader = (chain(.admitMutate) + chain(.admitValidate) + chain(.authz)).first {
             $0.plugin.mode == .enforce && $0.selection.mayContain(request.rpc)
         }
         let auditors = request.isForced ? [] : set.requiredAuditors(unconcernedBy: keys.attached)
         guard let plugin = reader?.plugin ?? auditors.first, let store = scope.storeView else { return }
-        scope.reads = ReadSet(revision: store.revision)
+        state.reads = ReadSet(revision: store.revision)
         let prefixes = auditors.flatMap(\.prefixes)
         if reader == nil && prefixes.count <= ReadSet.maxLeasePrefixes {
-            scope.reads?.add(lease: request.lease, hasNoKeyBelow: prefixes, by: plugin.id)
+            state.reads?.add(lease: request.lease, hasNoKeyBelow: prefixes, by: plugin.id)
         } else {
-            scope.reads?.add(lease: request.lease, keys, by: plugin.id)
+            state.reads?.add(lease: request.lease, keys, by: plugin.id)
         }
-    }
-
-    /// The plugins that follow the ends of keys, and have rejected the request, have failed, or were skipped.
-    package var missingSubscribers: [String] {
-        records.filter { $0.hook == .admitMutate && [.deny, .error, .skipped].contains($0.verdict) }.map(\.pluginID)
-            .filter { set[$0]?.mode == .enforce && set[$0]?.subscribesToEnds == true }
-    }
-
-    /// The plugins' preconditions for the request; nil if they require nothing. Call it after the last hook.
-    package var requestPreconditions: RequestPreconditions? {
-        preconditions.isEmpty ? nil : RequestPreconditions(preconditions)
-    }
-
-    /// The tracked reads of the request; nil if there are none.
-    package var reads: ReadSet? { scope.reads }
-
-    /// Returns the state of the request after a chain has returned ``Decision/wait(for:)``.
-    package func suspend() -> Suspension {
-        Suspension(
-            position: stop, preconditions: preconditions, reads: scope.reads, pending: scope.pending,
-            seenBy: scope.seenBy, providerCalls: scope.providerCalls, sideEffects: sideEffects, records: records,
-            replay: scope.replay)
-    }
-
-    /// Resumes a request after its read index. The next run of the suspended chain begins with the suspended hook.
-    package func resume(_ suspension: Suspension) {
-        beginRequest(
-            pending: suspension.pending, earlier: suspension.sideEffects, providerCalls: suspension.providerCalls,
-            mayPause: true)
-        scope.reads = suspension.reads
-        start = suspension.position
-        preconditions = suspension.preconditions
-        records = suspension.records
-        scope.seenBy = suspension.seenBy
-        resumed = suspension.replay
     }
 
     // MARK: - Chains
@@ -266,10 +177,11 @@ package final class HookChain {
     private func run(
         _ hook: PluginHook, _ request: PluginRequest, _ identity: PluginIdentity
     ) -> Decision {
+        let start = state.start
         if hook.rawValue < start.hook.rawValue { return .allow }
         let first = hook == start.hook ? start.index : 0
         var warnings = start.warnings
-        start = .first
+        state.start = .first
         // The scope must not keep a large request alive.
         defer { if hook != .admitMutate { scope.request.ops = [] } }
         var isShown = false
@@ -325,7 +237,7 @@ package final class HookChain {
     /// - Parameter isShown: whether the scope has the request. An earlier plugin may have changed the operations there,
     ///   and the changed ones count.
     func isAsked(_ link: Link, _ request: PluginRequest, _ identity: PluginIdentity, isShown: Bool) -> Bool {
-        if let onlyPlugin, link.plugin.id != onlyPlugin { return false }
+        if let only = state.onlyPlugin, link.plugin.id != only { return false }
         if let script = scope.script {
             return link.plugin.hooks.contains(script.hook) && link.plugin.manifest.declares(script)
         }
@@ -351,7 +263,7 @@ package final class HookChain {
         }
         let unclaimed = hook == .admitMutate ? unclaimedPrefixes(of: link.plugin) : []
         if link.isOpen && skipsSwitchedOff(hook, link) { return nil }
-        if var replay = resumed.take() {
+        if var replay = state.replay.take() {
             replay.restart()
             scope.replay = replay
         }
@@ -368,17 +280,19 @@ package final class HookChain {
             scope.isChanged = scope.isChanged || wasChanged
         }
         guard let outcome = outcome(of: hook, link, unclaimed) else {
-            stop = Position(hook: hook, index: position, warnings: warnings)
+            state.start = HookState.Position(hook: hook, index: position, warnings: warnings)
             if scope.notes.isPaused { return .wait(for: .otherRequests) }
             if scope.notes.waitsForProvider { return .wait(for: .provider) }
             if scope.replay.wantedLease != nil { return .wait(for: .lease) }
-            return .wait(for: scope.hasReadIndex ? .appliedState : .readIndex)
+            return .wait(for: state.hasReadIndex ? .appliedState : .readIndex)
         }
         switch outcome {
         case .allowed: keepPreconditions(of: link, hook)
         case .rejected, .failed:
             // That may be due to a write that never takes effect.
-            if link.plugin.mode == .enforce, reads?.dependsOnPendingWrites == true { return .wait(for: .appliedState) }
+            if link.plugin.mode == .enforce, state.reads?.dependsOnPendingWrites == true {
+                return .wait(for: .appliedState)
+            }
         }
         if case .failed(let error, _, isExcused: true) = outcome { countFailure(error, of: hook, link) }
         let ruling = Ruling(outcome, of: hook, plugin: link.plugin.id, mode: link.plugin.mode, isDryRun: scope.isDryRun)
@@ -421,7 +335,7 @@ package final class HookChain {
 
     private func carryOut(_ ruling: Ruling, _ hook: PluginHook, _ link: Link, _ warnings: inout [String]) {
         let plugin = link.plugin
-        let isNews = ruling.counter != .warned || reportsFirst(.warning, of: link)
+        let isNews = ruling.counter != .warned || state.sideEffects.reportsFirst(.warning, of: link)
         switch ruling.counter {
         case .denied: link.vm.counters.denied(hook)
         case .warned: if isNews { link.vm.counters.warned(hook) }
@@ -442,22 +356,24 @@ package final class HookChain {
 
     private func keepPreconditions(of link: Link, _ hook: PluginHook) {
         if scope.notes.preconditions.isEmpty { return }
-        preconditions += scope.notes.preconditions.map {
+        state.required += scope.notes.preconditions.map {
             RequestPreconditions.Item(precondition: $0, plugin: link.plugin, hook: hook, counters: link.vm.counters)
         }
     }
 
     func call(_ hook: PluginHook, _ link: Link) throws(PluginVM.Failure) -> PluginVM.Return {
         guard set.mayEvaluateAgain else { return try callScriptOrHook(hook, link.vm) }
-        let earlier = sideEffects.byLink.firstIndex { $0.link === link }
-        if let earlier, !scope.replay.hasEffects { scope.replay.repeatEffects(of: sideEffects.byLink[earlier].replay) }
+        let earlier = state.sideEffects.byLink.firstIndex { $0.link === link }
+        if let earlier, !scope.replay.hasEffects {
+            scope.replay.repeatEffects(of: state.sideEffects.byLink[earlier].replay)
+        }
         scope.tracksReads = link.plugin.trackedHooks.contains(hook) && scope.request.writesKeys
         defer {
             scope.tracksReads = false
             if let earlier {
-                sideEffects.byLink[earlier].replay = scope.replay
+                state.sideEffects.byLink[earlier].replay = scope.replay
             } else if scope.replay.hasEffects {
-                sideEffects.byLink.append((link, scope.replay))
+                state.sideEffects.byLink.append((link, scope.replay))
             }
         }
         return try callScriptOrHook(hook, link.vm)
@@ -514,7 +430,7 @@ extension HookChain {
                 quoted: scope.pairsRead(
                     quotedIn: ([text] + scope.notes.annotations.map(\.value)).joined(separator: " ")))
         }
-        records.append(
+        state.records.append(
             DecisionRecord(
                 plugin: plugin.label, hook: hook, verdict: verdict,
                 microseconds: UInt32(clamping: (vm?.lastNanoseconds ?? 0) / 1000), detail: detail))

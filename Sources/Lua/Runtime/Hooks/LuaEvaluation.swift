@@ -45,7 +45,7 @@ package struct LuaEvaluation: Sendable {
             let text = try vm.evaluate(Array(source.utf8), budget: budget)
             result = text.map { LogFunctions.printable($0.prefix(Self.maxOutputBytes)).cut(to: Self.maxOutputBytes) }
         } catch {
-            let isCompacted = scope.reads.map { $0.revision < store.compactRevision } ?? false
+            let isCompacted = scope.state.reads.map { $0.revision < store.compactRevision } ?? false
             self.error =
                 isCompacted
                 ? "its revision was compacted meanwhile; try again"

@@ -48,6 +48,8 @@ package final class PluginSet: Sendable {
 
     private struct Matcher: Sendable {
         var always = HookSet()
+        /// The hooks for any key, except for those whose place rules take.
+        var withoutRules = HookSet()
         var prefixes: [(prefix: [UInt8], hooks: HookSet)] = []
     }
 
@@ -173,6 +175,7 @@ package final class PluginSet: Sendable {
                 }
                 guard !own.isEmpty else { continue }
                 hooks.formUnion(own)
+                matcher.withoutRules.formUnion(own.subtracting(plugin.manifest.ruleHooks))
                 if plugin.prefixes.isEmpty { matcher.always.formUnion(own) }
                 for prefix in plugin.prefixes { matcher.prefixes.append((prefix, own)) }
                 // A client's write below a derived prefix must reach the stage that rejects it.
@@ -285,6 +288,18 @@ package final class PluginSet: Sendable {
         if hooksByRPC[Int(rpc.rawValue)].isEmpty { return false }
         if !matchers[Int(rpc.rawValue)].always.isEmpty { return true }
         return !selects(rpc, key: Array(key), rangeEnd: Array(rangeEnd)).isEmpty
+    }
+
+    /// Whether a hook that decides about this call gets the keys of its leases. A rule needs only those that the call deletes.
+    package func showsLeaseKeys(to rpc: RPCKind) -> Bool {
+        let hooks = rpc == .put || rpc == .txn ? matchers[Int(rpc.rawValue)].withoutRules : selects(rpc)
+        return !hooks.isDisjoint(with: [.authz, .admitMutate, .admitValidate])
+    }
+
+    /// The plugins that follow the ends of keys, and have rejected a request, have failed, or were skipped.
+    package func missingSubscribers(in records: [DecisionRecord]) -> [String] {
+        records.filter { $0.hook == .admitMutate && [.deny, .error, .skipped].contains($0.verdict) }.map(\.pluginID)
+            .filter { self[$0]?.mode == .enforce && self[$0]?.subscribesToEnds == true }
     }
 
     /// Whether a plugin wants a record of this stage, and whether the request must wait for it.

@@ -246,7 +246,7 @@ final class PluginVM {
         let requestBytes = rule?.bytes ?? (isAboutRequest ? scope.requestBytes : 0)
         let budget = plugin.budget(hook, requestBytes: requestBytes)
         let status: Int32
-        functions.mayStop = !scope.hasReadIndex && mayRunAgain && HookSet([.request, .scripts]).contains(hook)
+        functions.mayStop = !scope.state.hasReadIndex && mayRunAgain && HookSet([.request, .scripts]).contains(hook)
         functions.keepsReplay = hook != .authn
         defer { functions.mayStop = false }
         if let data {

@@ -67,7 +67,7 @@ struct RuleRun {
         let isLong = changes.count >= Self.minChangesForPause
         scope.rules.judgesLargeDelete = isLong && scope.request.ops[changes[0].position].kind == .deleteRange
         for next in first..<changes.count {
-            if isLong, next > first, scope.rules.mayPause, scope.hasReadIndex,
+            if isLong, next > first, scope.state.mayPause, scope.state.hasReadIndex,
                 moonraft_monotonic_nanoseconds() - start > Self.maxNanosecondsWithoutPause
             {
                 scope.replay.pause(

@@ -95,7 +95,7 @@ package struct PatternCheck {
             if outcome.hasReachedLimit == nil { clock.advance(1) }
             if index == burstBefore { outcome.hasReachedLimit = burst(sample, store, chain) }
             let execution = store.execute(client.request(step.request), sample.identity, through: chain)
-            outcome.hasAskedPlugins = outcome.hasAskedPlugins || !chain.records.isEmpty
+            outcome.hasAskedPlugins = outcome.hasAskedPlugins || !execution.run.records.isEmpty
             guard let problem = client.receive(execution, of: step, store) else { continue }
             let circumstance = outcome.hasReachedLimit == nil ? "" : "after \(sample.burst) other writes in a second, "
             outcome.problem = "step \(index + 1): \(circumstance)\(step.request) \(problem)"

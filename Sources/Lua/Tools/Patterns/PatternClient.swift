@@ -119,7 +119,7 @@ struct PatternClient {
         case .leaseRevoke: return noteDeletion(store)
         default: break
         }
-        for (own, admitted) in zip(sent.ops, execution.request.ops) where !own.path.hasPrefix("failure") {
+        for (own, admitted) in zip(sent.ops, execution.run.request.ops) where !own.path.hasPrefix("failure") {
             if let problem = noteEffect(of: own, admittedAs: admitted, store) { return problem }
         }
         guard case .readBack = step, stored?.value != value else { return nil }
@@ -129,7 +129,7 @@ struct PatternClient {
     private static func rejection(_ execution: FakeStore.Execution) -> String {
         guard case .deny(let status) = execution.decision else { return "waits for something that is not simulated" }
         // The client does not get the reason of `authz`, nor the error of a hook, but the author needs them.
-        guard let record = execution.record, record.hook == .authz || record.verdict == .error,
+        guard let record = execution.run.decidingRecord, record.hook == .authz || record.verdict == .error,
             let text = record.detail?.text
         else { return "is rejected: \(status.message)" }
         return "is rejected: plugin \(record.pluginID)\(record.verdict == .error ? " fails" : ""): \(text)"

@@ -5,14 +5,15 @@ import MoonraftStateMachine
 extension FakeStore {
     /// What has become of a request.
     struct Execution {
-        /// The request after the hooks.
-        var request: PluginRequest
-        var decision: Decision
-        /// The hook or the condition that has decided.
-        var record: DecisionRecord?
-        var scriptResult: [UInt8]?
+        var run: PolicyRun
         /// Nil if the hooks have rejected the request, or if it writes no keys.
         var applied: ApplyResult?
+
+        /// That of the plugins, unless the store has rejected the request.
+        var decision: Decision {
+            guard run.decision.isAllowed, let error = applied?.error else { return run.decision }
+            return .deny(RPCStatus(.failedPrecondition, error.message))
+        }
     }
 
     /// Takes a request through all hooks of a chain that reads this store, and applies it.
@@ -22,23 +23,12 @@ extension FakeStore {
         var request = original
         let ending = request.endsLease ? keys(ofLease: request.lease) : nil
         attachLeaseKeys(to: &request, for: identity.user)
-        let (decision, result) = chain.evaluate(
-            &request, identity, script: script, ending: ending, asksAuthz: !request.isForced)
-        var execution = Execution(
-            request: request, decision: decision, record: chain.records.last, scriptResult: result)
-        if request.isForced, !chain.missingSubscribers.isEmpty {
-            execution.record = chain.records.first { chain.missingSubscribers.contains($0.pluginID) }
-            execution.decision = .deny(RPCStatus(.failedPrecondition, "the plugin has missed the keys"))
-        }
-        guard case .allow(let warnings) = execution.decision else { return execution }
-        let preconditions = chain.requestPreconditions
-        let applied = carryOut(request, preconditions)
-        let outcome = preconditions?.failed(applied?.unmet ?? [], request, identity)
-        let failure = outcome?.denial ?? applied?.error.map { RPCStatus(.failedPrecondition, $0.message) }
-        execution.decision = failure.map(Decision.deny) ?? .allow(warnings: warnings + (outcome?.warnings ?? []))
-        execution.record = outcome?.decisions.first ?? execution.record
-        execution.applied = applied
-        return execution
+        var run = PolicyRun(
+            request, identity, through: chain, script: script, ending: ending, asksAuthz: !request.isForced)
+        guard run.decision.isAllowed else { return Execution(run: run) }
+        let applied = carryOut(run.request, run.preconditions)
+        run.settle(unmet: applied?.unmet ?? [])
+        return Execution(run: run, applied: applied)
     }
 
     /// Adds the keys that the store has for the request's leases, unless the test names them itself.

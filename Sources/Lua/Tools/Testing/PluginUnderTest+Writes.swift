@@ -34,8 +34,8 @@ extension PluginUnderTest {
         let (plugin, name) = try resolve(name)
         let script = ScriptCall(procedure: "\(plugin.id)/\(name)", arguments: arguments)
         guard set.has(script) else { throw HostError("the manifest declares no procedure \(name)") }
-        let (fields, _, result) = execute(script.request, try TestValues.identity(identity), script)
-        return .table(fields + (result.map { [("result", .string($0))] } ?? []))
+        let (fields, run) = execute(script.request, try TestValues.identity(identity), script)
+        return .table(fields + (run?.result.map { [("result", .string($0))] } ?? []))
     }
 
     /// Runs all steps of one run of a timer or a job. The decision is that of the last step.
@@ -53,14 +53,10 @@ extension PluginUnderTest {
         while state.steps <= ScriptCall.maxSteps {
             let script = ScriptCall(step: name, of: plugin.id, state, missed: misses.first)
             guard set.has(script) else { throw HostError("the manifest declares no \(hook.name) \(name)") }
-            let (fields, isAllowed, cursor) = execute(script.request, script.timerIdentity, script)
-            if isAllowed {
-                findings += loop.scriptNotes.findings.map {
-                    .table([("key", .string($0.key)), ("text", .text($0.text))])
-                }
-            }
-            if cursor == nil { _ = misses.popFirst() }
-            guard let cursor = cursor ?? (isAllowed && !misses.isEmpty ? [] : nil) else {
+            let (fields, run) = execute(script.request, script.timerIdentity, script)
+            findings += (run?.findings ?? []).map { .table([("key", .string($0.key)), ("text", .text($0.text))]) }
+            if run?.result == nil { _ = misses.popFirst() }
+            guard let cursor = run?.result ?? (run != nil && !misses.isEmpty ? [] : nil) else {
                 return .table(
                     fields + [("steps", .integer(Int64(state.steps)))]
                         + (hook == .job ? [("findings", .array(findings))] : []))
@@ -78,25 +74,24 @@ extension PluginUnderTest {
         let ids = set.plugins.map(\.id)
         return .array(
             store.expiredLeases.map { lease in
-                let (fields, isAllowed, _) = areMissed ? ([], false, nil) : execute(.expiry(of: lease), .member)
+                let (fields, run) = areMissed ? ([], nil) : execute(.expiry(of: lease), .member)
                 // The store does not have the lease any more if the plugin's writes were applied.
-                if !isAllowed { store.expire(lease, missedBy: ids) }
-                return .table(fields + [("lease", .integer(lease)), ("missed", .boolean(!isAllowed))])
+                if run == nil { store.expire(lease, missedBy: ids) }
+                return .table(fields + [("lease", .integer(lease)), ("missed", .boolean(run == nil))])
             })
     }
 
     /// Takes a request through all its hooks, and applies it to the store.
     ///
-    /// - Returns: the fields of the decision, and what the script has returned.
+    /// - Returns: the fields of the decision, and the run if the request has succeeded.
     private func execute(_ original: PluginRequest, _ identity: PluginIdentity, _ script: ScriptCall? = nil)
-        -> (fields: Fields, isAllowed: Bool, result: [UInt8]?)
+        -> (fields: Fields, run: PolicyRun?)
     {
         let execution = store.execute(original.withPaths, identity, script: script, through: loop)
         if let own = loop.records.last(where: { $0.pluginID == set.plugins[0].id }) {
             note(own.hook, loop.lastStatistics(0))
         }
-        let isAllowed = execution.decision.isAllowed
-        let fields = Self.fields(of: execution.decision, execution.record, execution.request)
-        return (fields, isAllowed, isAllowed ? execution.scriptResult : nil)
+        let fields = Self.fields(of: execution.decision, execution.run.decidingRecord, execution.run.request)
+        return (fields, execution.decision.isAllowed ? execution.run : nil)
     }
 }

@@ -206,7 +206,7 @@ final class PluginUnderTest {
         var record = loop.records.last
         if record != nil && record?.verdict != .skipped { note(hook, loop.lastStatistics(0)) }
         let notes = record?.detail?.annotations ?? []
-        if case .allow(let warnings) = decision, request.isWrite, let preconditions = loop.requestPreconditions {
+        if case .allow(let warnings) = decision, request.isWrite, let preconditions = loop.state.preconditions {
             let outcome = preconditions.failed(store.unmet(preconditions, by: request), request, identity)
             decision =
                 outcome.denial.map(Decision.deny)

@@ -202,7 +202,7 @@ enum TestValues {
             [
                 "type", "id", "revision", "sub", "time", "source", "key", "value", "create_revision", "mod_revision",
                 "version", "lease",
-                "reason", "author", "fields",
+                "reason", "cause", "author", "fields",
             ])
         guard let type = value["type"]?.string else { throw HostError("an event needs its type") }
         let revision = value["revision"]?.integer ?? Int64(number + 2)
@@ -217,7 +217,7 @@ enum TestValues {
                 modRevision: value["mod_revision"]?.integer ?? revision, version: value["version"]?.integer ?? 1,
                 lease: value["lease"]?.integer ?? 0)
             event.author = value["author"]?.string
-            event.reason = value["reason"]?.string ?? "client"
+            event.reason = value["reason"]?.string ?? value["cause"]?.string ?? "client"
         }
         event.fields = (value["fields"]?.pairs ?? []).map { ($0.key.described, $0.value) }
         return event

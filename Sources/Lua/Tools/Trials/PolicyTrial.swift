@@ -176,34 +176,30 @@ package final class PolicyTrial {
         }
         let before = script == nil ? request.ops.filter { $0.kind != .leaseKey } : []
         let asksAuthz = asksAuthz && (script != nil || request.rpc == recorded.request.rpc)
-        let decision = chain.evaluate(&request, identity, script: script, asksAuthz: asksAuthz).decision
-        if case .wait = decision {
+        var run = PolicyRun(request, identity, through: chain, script: script, asksAuthz: asksAuthz)
+        if case .wait = run.decision {
             isUndecided = true
             return nil
         }
-        if decision.isAllowed, request.isWrite, let preconditions = chain.requestPreconditions {
+        request = run.request
+        if request.isWrite, let preconditions = run.preconditions {
             hasSetConditions = true
-            let outcome = preconditions.failed(store.unmet(preconditions, by: request), request, identity)
-            if outcome.denial != nil, let record = outcome.decisions.first {
-                return Finding(
-                    verdict: .refused, plugin: record.plugin.id, hook: record.hook.name,
-                    text: record.detail?.text ?? "")
-            }
-            isUndecided = store.dependsOnUnknownLease(preconditions, request)
+            run.settle(unmet: store.unmet(preconditions, by: request))
+            isUndecided = run.decision.isAllowed && store.dependsOnUnknownLease(preconditions, request)
         }
-        if !decision.isAllowed, let record = chain.records.last {
+        if !run.decision.isAllowed, let record = run.decidingRecord {
             return Finding(
                 verdict: record.verdict == .error ? .failed : .refused, plugin: record.plugin.id,
                 hook: record.hook.name, text: record.detail?.text ?? "")
         }
         if request.ops != before {
             if assumesAddedWrites, script == nil { store.assume(request.added) }
-            let change = chain.records.last { $0.verdict == .changed }
+            let change = run.records.last { $0.verdict == .changed }
             return Finding(
                 verdict: .changed, plugin: change?.plugin.id ?? "", hook: (change?.hook ?? .admitMutate).name,
                 text: TrialText.changes(from: before, to: request.ops))
         }
-        guard case .allow(let warnings) = decision, let first = warnings.first else { return nil }
+        guard case .allow(let warnings) = run.decision, let first = warnings.first else { return nil }
         let parts = first.split(separator: ":", maxSplits: 1).map(String.init)
         return Finding(
             verdict: .warned, plugin: parts[0], text: parts.count > 1 ? String(parts[1].drop { $0 == " " }) : "")
