@@ -1,5 +1,5 @@
-// Property: the functions of the host do what docs/plugins/reference.md says, exactly up to their limits. Method: scripts that
-// try the values on both sides of each limit.
+// Property: the functions of the host do what docs/plugins/functions.md says, exactly up to their limits.
+// Method: scripts that try the values on both sides of each limit.
 
 import MoonraftCryptography
 import Testing

@@ -1,4 +1,4 @@
-// Property: the small values that decide about waits, batches and leases have the numbers of docs/plugins/reference.md.
+// Property: the small values that decide about waits, batches and leases have the numbers of docs/plugins/reference/.
 // Method: tables, with the values on both sides of each limit.
 
 import MoonraftBase

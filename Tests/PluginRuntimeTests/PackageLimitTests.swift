@@ -1,4 +1,4 @@
-// Property: packages, manifests and bindings are accepted exactly up to the limits of docs/plugins/reference.md, and a binding
+// Property: packages, manifests and bindings are accepted exactly up to their limits, and a binding
 // replaces what it names. Method: the values on both sides of each limit.
 
 import Foundation

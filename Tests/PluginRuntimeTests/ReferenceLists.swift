@@ -65,39 +65,59 @@ enum ReferenceLists {
         table(["Field", "Meaning"], RecordField.all.map { ["`rec.\($0.name)`", $0.summary] })
     }
 
+    /// One row for all calls that the same hooks see.
     private static var calls: String {
-        table(
-            ["Call", "`authz`", "`admit_mutate`, `admit_validate`", "`audit`"],
-            RPCKind.allCases.map { call in
-                let admission =
-                    RPCSet.writes.withRevocations.contains(call)
-                    ? "yes" : RPCSet.admissible.contains(call) ? "if listed in `rpcs`" : "no"
-                return ["`\(call.name)`", RPCSet.authorizable.contains(call) ? "yes" : "no", admission, "yes"]
-            })
+        func hooks(_ call: RPCKind) -> [String] {
+            let admission =
+                RPCSet.writes.withRevocations.contains(call)
+                ? "yes" : RPCSet.admissible.contains(call) ? "if listed in `rpcs`" : "no"
+            return [RPCSet.authorizable.contains(call) ? "yes" : "no", admission]
+        }
+        var groups: [[String]] = []
+        for call in RPCKind.allCases where !groups.contains(hooks(call)) { groups.append(hooks(call)) }
+        let rows = groups.map { group -> [String] in
+            let names: [String] = RPCKind.allCases.filter { hooks($0) == group }.map { "`\($0.name)`" }
+            return [names.joined(separator: ", ")] + group
+        }
+        return table(["Calls", "`authz`", "Admission hooks"], rows)
     }
 
     /// The whole of docs/plugins/functions.md.
     static var functions: String {
         let all = HostFunction.allCases.map(\.definition).filter { $0.isPublic && !$0.isDriver }
-        let sections = Dictionary(grouping: all) { String($0.module.trimmingPrefix(":")) }.sorted { $0.key < $1.key }
-        return """
+        let sections = Dictionary(grouping: all) { function -> String in
+            function.module.isEmpty ? function.name : String(function.module.trimmingPrefix(":"))
+        }
+        let introduction = """
             # Functions
 
-            `make docs` generates this page from the declarations of the functions. The [reference](reference.md#functions) has examples
-            and limits, and [the types for editors](../../plugins/types/moonraft.lua) define the tables. `?` marks what can be nil.
+            `make docs` generates this page from the declarations of the functions.
+            [Libraries](reference/libraries.md) describes the formats, and
+            [the types for editors](../../plugins/types/moonraft.lua) define the tables. `?` marks what can be nil.
 
-            `print` and the three functions of `os` work everywhere. `require` loads a module only at file scope and in `init`.
+            `rule.validate`, `rule.mutate` and `rule.observe` may call the same functions as `admit_validate`,
+            `admit_mutate` and `on_event`. `require` loads a module only at file scope and in `init`.
 
             """
-                + sections.map { name, functions in
-                    "\n## \(name)\n\n"
-                        + table(["Function", "Meaning", "May be called", "Capability"], functions.map(row))
-                }.joined()
+        return introduction + sections.sorted { $0.key < $1.key }.map { section($0.key, $0.value) }.joined()
+    }
+
+    /// What all functions of a section have in common stands above the table.
+    private static func section(_ name: String, _ functions: [HostFunction.Definition]) -> String {
+        let first = functions[0]
+        let rows = functions.map(row)
+        guard functions.allSatisfy({ $0.places == first.places && $0.capability == first.capability }) else {
+            return "\n## \(name)\n\n" + table(["Function", "Meaning", "May be called", "Capability"], rows)
+        }
+        let capability: String = first.capability.map { " Needs the capability `\($0.rawValue)`." } ?? ""
+        let heading = "\n## \(name)\n\nMay be called \(first.places).\(capability)\n\n"
+        return heading + table(["Function", "Meaning"], rows.map { Array($0.prefix(2)) })
     }
 
     private static func row(_ function: HostFunction.Definition) -> [String] {
         let owner =
             switch function.module {
+            case "": ""
             case ":metric": "metric.NAME:"
             case let module where module.hasPrefix(":"): "\(module.dropFirst()):"
             default: "\(function.module)."
@@ -129,10 +149,8 @@ enum ReferenceLists {
 
     private static var metrics: String {
         let empty = PluginSet(environment: PluginEnvironment(configurationDirectory: "", sinkDirectory: ""))
-        return table(
-            ["Metric", "Type", "Meaning"],
-            (empty.hostMetricFamilies() + empty.sinkMetricFamilies()).map {
-                ["`\($0.name)`", $0.kind.rawValue, $0.help]
-            })
+        let families = empty.hostMetricFamilies() + empty.sinkMetricFamilies()
+        let names: [String] = families.map { "`\($0.name.dropFirst("moonraft_plugin_".count))`" }
+        return names.joined(separator: ", ") + "\n"
     }
 }

@@ -1,5 +1,5 @@
-// Property: the functions that keep or read values do what docs/plugins/reference/data.md says, exactly up to their limits. Method:
-// scripts that try the values on both sides of each limit.
+// Property: the functions that keep or read values do what docs/plugins/functions.md says, exactly up to their
+// limits. Method: scripts that try the values on both sides of each limit.
 
 import Testing
 

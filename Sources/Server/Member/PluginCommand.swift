@@ -120,7 +120,19 @@ struct PluginReplayCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "replay",
         abstract: "Show which past requests a policy would have rejected.",
-        usage: "\(Program.typedName) plugin replay [<options>] <plugin> [<file> ...] [<settings> ...]")
+        usage: "\(Program.typedName) plugin replay [<options>] <plugin> [<file> ...] [<settings> ...]",
+        discussion: """
+            Audit files give all recorded requests, with their callers and times, to authz and the admission hooks or \
+            rules. They need the level 'full' if the policy looks at values, and otherwise 'keys'. The policy reads an \
+            empty store, unless you also name a backup or data directory. Recorded calls of its procedures and timers \
+            run again.
+
+            A backup or data directory alone gives the writes since the last compaction, each with the state before \
+            it. time.now() is then the real time, and authz runs only with --as-user.
+
+            A request is counted but not evaluated if its record has too little detail, or if the policy needs its \
+            claims, a past lease or a provider.
+            """)
 
     @OptionGroup var options: PolicyTrialOptions
 
@@ -132,7 +144,10 @@ struct PluginScanCommand: ParsableCommand {
         commandName: "scan",
         abstract: "Show which keys a policy would reject now.",
         usage: "\(Program.typedName) plugin scan [<options>] <plugin> [<file>] [<settings> ...]",
-        discussion: "'moonctl plugin scan --live' reads a running cluster instead of a file.")
+        discussion: """
+            Each key of a backup or data directory is evaluated as a put, against the newest state. The first step of \
+            each timer and job runs too. 'moonctl plugin scan --live' reads a running cluster instead of a file.
+            """)
 
     @OptionGroup var options: PolicyTrialOptions
 

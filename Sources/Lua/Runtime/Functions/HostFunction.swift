@@ -1,7 +1,7 @@
 import CMoonraftLua
 
 /// The functions that the host offers to scripts. Their definitions say where they may be called and which capability
-/// they need. The VMs, the editor types and the list in docs/plugins/reference.md are generated from them.
+/// they need. The VMs, the editor types and docs/plugins/functions.md are generated from them.
 package enum HostFunction: Int32, CaseIterable {
     case logDebug, logInfo, logWarn, logError
     case ruleValidate, ruleMutate, ruleObserve, declare
@@ -62,11 +62,20 @@ extension HostFunction {
         case .hookPure:
             Definition(
                 "hook", "pure", [.initialize], [.init("name", "\"authz\"|\"admit_validate\"")],
-                "The hook depends on its arguments and the configuration alone, so the node may cache its decisions."
+                """
+                Lets the member cache the hook's decisions to allow. The hook must not keep variables between calls, \
+                or use clocks or random numbers. Nothing is cached if it reads a value or `id.claims`, or calls a \
+                function such as `kv.get`. Use `op:within` and `op:touches` rather than `op.key`, so that one decision \
+                covers many keys.
+                """
             )
         case .hookCertificates:
             Definition(
-                "hook", "certificates", [.initialize], [], "authn also gets the SPIFFE ids of client certificates.")
+                "hook", "certificates", [.initialize], [],
+                """
+                `authn` also gets the SPIFFE id of a verified client certificate, if the call has no token. The \
+                identity expires with the certificate, and an id that no plugin recognizes is ignored.
+                """)
         case .hookClusterRoles, .hookMistake, .hookCheckPrefix, .hookCheckPattern: definitionOfCheck
         case .hookRecords:
             Definition(
@@ -102,7 +111,7 @@ extension HostFunction {
         case .base64Encode:
             Definition(
                 "base64", "encode", .everything, [.init("bytes", "string"), .init("form?", "\"standard\"|\"url\"")],
-                returns: ["string"], native: true, "Base64 text.")
+                returns: ["string"], native: true, "Base64 text. The form `url` has no padding.")
         case .base64Decode:
             Definition(
                 "base64", "decode", .everything, [.init("text", "string"), .init("form?", "\"standard\"|\"url\"")],
@@ -131,7 +140,11 @@ extension HostFunction {
             Definition(
                 "glob", "match", .everything, [.init("pattern", "string"), .init("text", "string")],
                 returns: ["boolean"],
-                native: true, "Whether a string matches a glob: * but '/', ** anything, ? one byte, [a-z].")
+                native: true,
+                """
+                Whether a string matches a glob. `*` and `?` do not match `/`, but `**` does. `[a-z]` and `[!a-z]` are \
+                sets, and `\\` escapes a character.
+                """)
         case .prefixOf:
             Definition(
                 "prefix", "of", .everything, [.init("list", "string[]"), .init("key", "string")],
@@ -157,7 +170,11 @@ extension HostFunction {
         case .timeDate:
             Definition(
                 "time", "date", .everything, [.init("zone", "string"), .init("t?", "number")],
-                returns: ["moonraft.date"], "Date, time of day and weekday in a time zone like `Europe/Berlin`.")
+                returns: ["moonraft.date"],
+                """
+                The fields of Lua's `os.date` in a time zone of the system, such as `Europe/Berlin`. It adds \
+                `weekday`, such as `monday`, and `offset`, the seconds ahead of UTC.
+                """)
         case .storeGet:
             Definition(
                 "store", "get", .running, [.init("key", "string")], returns: ["string|number|boolean|nil"],
@@ -174,13 +191,16 @@ extension HostFunction {
         case .storeIncrement:
             Definition(
                 "store", "incr", .running, [.init("key", "string"), .init("n?", "integer"), .init("ttl?", "number")],
-                returns: ["integer"], needs: .store, "Adds to a shared integer and returns the sum.")
+                returns: ["integer"], needs: .store, "Atomically adds to a shared integer and returns the sum.")
         case .limitTake:
             Definition(
                 "limit", "take", .running,
                 [.init("key", "string"), .init("per_second", "integer"), .init("members?", "integer")],
                 returns: ["boolean"], needs: .store,
-                "Counts one event; false if there were more in this second, in the whole cluster.")
+                """
+                Counts one event; false if there were more in this second, in the whole cluster. It is always true for \
+                the member's own deletes, such as an expiry.
+                """)
         case .metricIncrement:
             Definition(
                 ":metric", "inc", .running, [.init("n?", "number"), .init("...", "string")], needs: .metrics,
@@ -196,11 +216,11 @@ extension HostFunction {
         case .metricRemove:
             Definition(
                 ":metric", "remove", .running, [.init("...", "string")], needs: .metrics,
-                "Removes the series with these labels, if there is one.")
+                "Removes the series with these labels, so that it no longer counts against `max_series`.")
         case .metricFromRecords:
             Definition(
                 ":metric", "from_records", [.initialize], [.init("rule", "moonraft.metric_rule")], needs: .metrics,
-                "Makes rec:count() feed this counter or histogram.")
+                "Makes `rec:count` and `hook.records` feed this counter or histogram.")
         case .kvGet:
             Definition(
                 "kv", "get", .reading, [.init("key", "string"), .init("options?", "moonraft.read_options")],
@@ -209,7 +229,7 @@ extension HostFunction {
         case .kvRange:
             Definition(
                 "kv", "range", .reading, [.init("query", "moonraft.range")], returns: ["moonraft.kv[]", "boolean"],
-                needs: .kvRead, "At most 100 keys and 1 MiB; true when there are more.")
+                needs: .kvRead, "At most 100 keys and 1 MiB, but always the first pair; true when there are more.")
         case .kvPairs:
             Definition(
                 "kv", "pairs", .reading, [.init("query", "moonraft.range")], returns: ["fun(): moonraft.kv?"],
@@ -232,27 +252,42 @@ extension HostFunction {
         case .kvCount:
             Definition(
                 "kv", "count", .reading, [.init("query", "moonraft.range")], returns: ["integer"], needs: .kvRead,
-                "The number of keys, counted up to the limit.")
+                "The number of keys, counted up to the query's `limit`, which can be 100,000.")
         case .kvStats:
             Definition(
                 "kv", "stats", .reading, [.init("prefix", "string"), .init("options?", "{tracked: boolean?}")],
                 returns: ["{keys: integer, bytes: integer}"],
-                needs: .kvRead, "The number of keys below a prefix, and the bytes of these keys and their values.")
+                needs: .kvRead,
+                """
+                The number of keys below a prefix, and the bytes of these keys and their values. Its cost does not \
+                depend on their number.
+                """)
         case .kvFirst:
             Definition(
                 "kv", "first", .reading,
                 [.init("query", "moonraft.range"), .init("order", "moonraft.order"), .init("descending?", "boolean")],
                 returns: ["moonraft.kv?"], needs: .kvRead,
-                "The pair with the lowest revision or version, or the highest, without its value.")
+                """
+                Of up to 100,000 pairs, the one with the lowest or highest `create_revision`, `mod_revision` or \
+                `version`, without its value.
+                """)
         case .kvAge:
             Definition(
                 "kv", "age", .reading, [.init("revision", "integer")], returns: ["number", "number?"], needs: .kvRead,
-                "Seconds since a revision was written: at least the first number, at most the second one.")
+                """
+                Seconds since a revision was written: at least the first number, at most the second one. They come \
+                from the leader's clock, and normally differ by less than 2 seconds, or by 3% for old revisions. \
+                Revisions from etcd, or from before release 0.6, have no upper bound.
+                """)
         case .leaseGet:
             Definition(
                 "lease", "get", [.authz, .tracking], [.init("id", "integer")],
                 returns: ["moonraft.lease?"], needs: .kvRead,
-                "Granted and remaining time of a lease, and its keys; nil if it does not exist.")
+                """
+                A lease's granted `ttl`, `remaining` seconds, `owner` and `key_count`, and its `keys` unless there are \
+                more than 1,000; nil if it does not exist. A client can replace the lease afterwards, so enforce a \
+                maximum with the condition `max_ttl`.
+                """)
         case .providerGet:
             Self.provider(
                 "get", [], "Asks another system: its JSON document, or nil if it rejects the call, and the HTTP status."
@@ -294,11 +329,20 @@ extension HostFunction {
                     .init("source", "moonraft.file|moonraft.secret"),
                     .init("options?", "{algorithms: string[]?, keys_max_age: number?}"),
                 ],
-                returns: ["moonraft.keys"], needs: .jwt, "A key set from a JWKS or PEM file, or a secret.")
+                returns: ["moonraft.keys"], needs: .jwt,
+                """
+                A key set from a JWKS or PEM file, or a secret. The member reloads the file when it changes, and logs \
+                the keys that it skips, such as RSA keys below 2048 bits. A set that cannot be refreshed expires after \
+                `keys_max_age` seconds, by default seven days.
+                """)
         case .jwtDiscover:
             Definition(
                 "jwt", "discover", [.initialize], [.init("options", "table")], returns: ["moonraft.keys"], needs: .jwt,
-                "The key set of an OpenID issuer. It also needs the capability network.")
+                """
+                The key set of an OpenID `issuer`, which verifies only that issuer's tokens. It also needs the \
+                capability `network`. The other options are those of the plugin auth: `discovery_url`, `ca`, \
+                `token_file`, `refresh`, `algorithms` and `keys_max_age`.
+                """)
         case .jwtVerify:
             Definition(
                 "jwt", "verify", [.request, .procedure, .test],
@@ -306,12 +350,22 @@ extension HostFunction {
                     .init("token", "moonraft.secret|string"), .init("keys", "moonraft.keys"),
                     .init("options?", "moonraft.jwt_options"),
                 ],
-                returns: ["table?", "string?"], needs: .jwt, "The claims, or nil and the reason.")
+                returns: ["table?", "string?"], needs: .jwt,
+                """
+                The claims, or nil and the reason. The options are the expected `issuer` and `audience`, a `leeway` \
+                for clock skew (60 seconds by default), the claims to `require` (`exp` by default), and a `max_age` in \
+                seconds since `iat`. It supports EdDSA, and RS, PS, ES and HS with 256, 384 or 512 bits. An HS \
+                algorithm works only if the key set lists it in `algorithms`.
+                """)
         case .bcryptVerify:
             Definition(
                 "bcrypt", "verify", [.authn, .test],
                 [.init("secret", "moonraft.secret|string"), .init("hash", "string")],
-                returns: ["boolean"], needs: .bcrypt, "Whether a password matches a bcrypt hash; on worker VMs only.")
+                returns: ["boolean"], needs: .bcrypt,
+                """
+                Whether a password matches a bcrypt hash. It works only while `authn` checks a password, for two \
+                hashes with a cost of at most 14. Its time does not count against the budget.
+                """)
         case .sinkOpen:
             Definition(
                 "sink", "open", [.initialize], [.init("options", "moonraft.sink_options")], returns: ["moonraft.sink"],
@@ -348,7 +402,7 @@ extension HostFunction {
             Definition(
                 ":secret", "verify_bcrypt", [.authn, .test], [.init("hash", "string")], returns: ["boolean"],
                 needs: .bcrypt,
-                "Whether it matches a bcrypt hash; on worker VMs only.")
+                "The same as `bcrypt.verify`.")
         case .secretVerifySHA256:
             Definition(
                 ":secret", "verify_sha256", .everything, [.init("hex", "string"), .init("salt?", "string")],
@@ -365,11 +419,12 @@ extension HostFunction {
         case .requestWarn:
             Definition(
                 ":req", "warn", [.authz, .admitMutate, .admitValidate], [.init("text", "string")],
-                "Adds a warning to the response.")
+                "Adds a warning to the response. A request can have 8, of 256 bytes each.")
         case .requestAnnotate:
             Definition(
                 ":req", "annotate", [.authz, .admitMutate, .admitValidate],
-                [.init("name", "string"), .init("value", "string|number|boolean")], "Adds to the audit record.")
+                [.init("name", "string"), .init("value", "string|number|boolean")],
+                "Adds a value to the audit record, as `ID/name`. A request can have 16, of 256 bytes each.")
         case .requestSetClass:
             Definition(
                 ":req", "set_class", [.admitMutate], [.init("class", "\"high\"|\"normal\"|\"low\"")],
@@ -377,11 +432,17 @@ extension HostFunction {
         case .requestRequire:
             Definition(
                 ":req", "require", [.admitMutate, .admitValidate], [.init("requirement", "moonraft.requirement")],
-                "Sets a condition that is checked in the same step as the write; text and code are for the client.")
+                """
+                Sets a condition that is checked in the same step as the write; text and code are for the client. It \
+                has no effect in a request that writes nothing.
+                """)
         case .opRequire:
             Definition(
                 ":op", "require", [.admitMutate, .admitValidate], [.init("requirement", "moonraft.requirement")],
-                "Sets a condition that counts only if this op runs, and that sees the writes before it.")
+                """
+                Sets a condition that counts only if this op runs, and that sees the writes before it. Limits such as \
+                `max_keys` still count the whole request.
+                """)
         case .opWillRun:
             Definition(
                 ":op", "will_run", [.admitMutate, .admitValidate], [], returns: ["boolean"], needs: .kvRead,
@@ -400,13 +461,25 @@ extension HostFunction {
                 "Gives a put's key a lifetime; false if the put has a lease, which it then keeps.")
         case .opSetValue: Self.setter("set_value", .init("value", "string"), "Changes a put's value.")
         case .opSetLease: Self.setter("set_lease", .init("id", "integer"), "Changes a put's lease.")
-        case .opSetKey: Self.setter("set_key", .init("key", "string"), "Changes the key.")
-        case .opSetRangeEnd: Self.setter("set_range_end", .init("key?", "string"), "Changes the end of a range.")
+        case .opSetKey:
+            Self.setter(
+                "set_key", .init("key", "string"),
+                """
+                Changes the key of a put, range or delete. An op that a plugin has added must stay within its `writes` \
+                or yours.
+                """)
+        case .opSetRangeEnd:
+            Self.setter(
+                "set_range_end", .init("key?", "string"),
+                "Changes the end of a range. With nil, it becomes a single key.")
         case .opSetLimit: Self.setter("set_limit", .init("n", "integer"), "Changes a range's limit.")
         case .credentialMetadata:
             Definition(
                 ":cred", "metadata", [.authn], [.init("name", "string")], returns: ["string?"],
-                "A metadata value of the request.")
+                """
+                A metadata value of the request, by its name in lower case. `authorization` and `token` are not \
+                available.
+                """)
         case .recordDecisions:
             Definition(
                 ":rec", "decisions", [.audit], [], returns: ["moonraft.decision[]"], "What each plugin decided.")
