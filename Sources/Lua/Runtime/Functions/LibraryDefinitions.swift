@@ -107,7 +107,7 @@ enum LibraryDefinitions {
         The value of a field; nil if it is absent; nil and the reason if it cannot be read. The path `{ 2, 1 }` is \
         field 1 of the message in field 2. If a field occurs twice, the last value wins and messages are merged, but a \
         `oneof` is not recognized. proto3 omits fields that are 0, false or empty. Unsigned values from 2^63 on are \
-        negative, so compare them with `math.ult`.
+        negative, so compare them with `math.ult`. `type` is a scalar type of protobuf, `enum`, or `message` for bytes.
         """)
     static let protobufList = native(
         "protobuf", "list", field, ["any[]?", "string?"],
