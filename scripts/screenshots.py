@@ -43,7 +43,7 @@ def service(replicas, timeout):
 
 def fill(tour):
     tour.type(tour.blocks[0])
-    tour.ctl("plugin", "push", tour.directory / "guard", ROOT / "plugins/audit-log")
+    tour.ctl("plugin", "push", tour.directory / "guard.lua", ROOT / "plugins/audit-log")
     tour.ctl("plugin", "activate")
     with Client(tour.address) as root:
         switch_on(root)

@@ -18,7 +18,8 @@ pytestmark = [pytest.mark.moonraft,
 @pytest.fixture(scope="module")
 def member(tmp_path_factory):
     directory = tmp_path_factory.mktemp("bare")
-    write_printed_files("docs/plugins/first-policy.md", directory)
+    write_printed_files("docs/plugins/first-policy.md", directory / "plugins")
+    (directory / "node.toml").write_text('[[plugin]]\nname = "replicas"\n')
     member = Server(directory, config=directory / "node.toml", program=BARE).start()
     yield member
     member.stop()
@@ -36,8 +37,8 @@ def test_keys_leases_and_watches_work(member):
 
 
 def test_a_lua_policy_rejects_a_write(member):
-    member.client().put(b"/a")
-    assert "plugin short-keys: the key is too long" in failure(member.client().put, b"/a/long/key")[1]
+    member.client().put(b"/services/web", b'{"replicas": 3}')
+    assert "plugin replicas: replicas must be from 1 to 10" in failure(member.client().put, b"/services/web", b'{"replicas": 11}')[1]
 
 
 def test_the_gateway_and_the_monitoring_pages_work(member):

@@ -22,6 +22,13 @@ def test_each_command_prints_what_its_comment_says(tmp_path, page):
         tour.follow()
 
 
+def test_the_quickstart_replaces_the_policy_of_the_readme(tmp_path):
+    with Tour(tmp_path, README) as tour:
+        tour.follow()
+        tour.blocks = blocks(tour.moved(section(*QUICKSTART)).replace("Set 1 ", "Set 2 "), "sh")
+        tour.follow()
+
+
 def test_the_four_uses_of_the_readme_work_together_in_one_file(tmp_path):
     (tmp_path / "plugins").symlink_to(ROOT / "plugins")
     with Webhook() as collector:

@@ -2,19 +2,16 @@
 
 import pytest
 
-from harness import SERVER_BINARY, Server, failure, run
-from plugin_files import write_printed_files
+from transcripts import Reader
 
 pytestmark = pytest.mark.moonraft
 
+PAGE = "docs/plugins/first-policy.md"
 
-def test_the_first_policy_passes_its_test_and_rejects_a_long_key(tmp_path):
-    write_printed_files("docs/plugins/first-policy.md", tmp_path)
-    for command in ("check", "test"):
-        run([SERVER_BINARY, "plugin", command, tmp_path / "plugins/short-keys"])
-    member = Server(tmp_path, config=tmp_path / "node.toml").start()
-    try:
-        member.client().put(b"/a")
-        assert "plugin short-keys: the key is too long" in failure(member.client().put, b"/a/long/key")[1]
-    finally:
-        member.stop()
+
+def test_the_first_policy_passes_its_test_warns_and_then_rejects(tmp_path):
+    with Reader(tmp_path, PAGE) as reader:
+        reader.follow(PAGE)
+        assert "would deny" in reader.member.log_text()
+        for value in ("text", "3", "{}", '{"replicas": "3"}', '{"replicas": 0}'):
+            assert "replicas must be from 1 to 10" in reader.type("moonctl put /services/web '%s'" % value)[1]

@@ -65,9 +65,9 @@ def test_the_guide_works_as_printed(binary, tmp_path):
     with Provider(lambda call: (200, tickets[call.path]) if call.path in tickets else (404, b"")) as system:
         write_printed_files("docs/plugins/providers.md", tmp_path, {"http://127.0.0.1:8000": system.url})
         for command in ("check", "test"):
-            run([SERVER_BINARY, "plugin", command, tmp_path / "plugins/ticket"])
-        run([SERVER_BINARY, "plugin", "patterns", tmp_path / "node.toml", "--given=/change-ticket=42", '--response=tickets={"state":"open"}'])
-        member = Server(tmp_path, config=tmp_path / "node.toml").start()
+            run([SERVER_BINARY, "plugin", command, tmp_path / "plugins/ticket.lua"])
+        run([SERVER_BINARY, "plugin", "patterns", tmp_path / "plugins.toml", "--given=/change-ticket=42", '--response=tickets={"state":"open"}'])
+        member = Server(tmp_path, config=tmp_path / "plugins.toml").start()
         client = member.client()
         for number in (b"40", b"41"):
             client.put(b"/change-ticket", number)
@@ -79,9 +79,21 @@ def test_the_guide_works_as_printed(binary, tmp_path):
         assert len(system.calls) == 3
 
 
+def test_a_call_without_a_stub_fails_and_a_stub_can_reject(binary, tmp_path):
+    stub = 'p:stub("tickets", "/42", { state = "open" })'
+    write_printed_files("docs/plugins/providers.md", tmp_path, {stub: """
+        local put = { rpc = "put", key = "/production/a", value = "1" }
+        t.contains(p:write(put).error, "no response from the provider tickets")
+        p:stub("tickets", "/42", nil, 404)
+        t.denied(p:write(put), "invalid_argument", "an open ticket")
+        """ + stub})
+    assert "404" in (tmp_path / "plugins/ticket_test.lua").read_text()
+    run([SERVER_BINARY, "plugin", "test", tmp_path / "plugins/ticket.lua"])
+
+
 def test_a_stub_that_no_call_could_match_is_an_error(binary, tmp_path):
     write_printed_files("docs/plugins/providers.md", tmp_path, {'"tickets", "/42"': '"tickets", "42"'})
-    done = run([SERVER_BINARY, "plugin", "test", tmp_path / "plugins/ticket"], check=False)
+    done = run([SERVER_BINARY, "plugin", "test", tmp_path / "plugins/ticket.lua"], check=False)
     assert done.returncode == 1 and "the path of a stub must begin with a slash" in done.stdout
 
 

@@ -59,7 +59,7 @@ def test_a_write_to_production_needs_an_open_issue(start, member_with, tmp_path)
     gitea.change("POST", "/contents/replicas", content="Mwo=", new_branch="more")
     pull_request = gitea.change("POST", "/pulls", title="More replicas", head="more", base="main")["number"]
 
-    member = member_with(tmp_path / "node.toml", {})
+    member = member_with(tmp_path / "plugins.toml", {})
     assert member.error_of("put", "/production/replicas", "3") == NO_TICKET
     # Gitea has other documents below the same path.
     rejected = [closed, 99, "", "..", "comments", "pinned", "%d/comments" % opened, "%d?a" % opened]
@@ -75,7 +75,7 @@ def test_a_write_to_production_needs_an_open_issue(start, member_with, tmp_path)
     assert put_with(member, gitea.change("POST", "/issues", title="Private")["number"]) == NO_TICKET
     token = tmp_path / "token"
     token.write_text("0" * 40)
-    member = member_with(tmp_path / "node.toml", {'cache = "10s"': 'cache = "0s"\ntoken_file = "token"'})
+    member = member_with(tmp_path / "plugins.toml", {'cache = "10s"': 'cache = "0s"\ntoken_file = "token"'})
     assert put_with(member, opened).endswith(NO_RESPONSE)
     token.write_text(gitea.token("read:user"))
     assert put_with(member, opened) == NO_TICKET
