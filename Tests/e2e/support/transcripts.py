@@ -29,7 +29,7 @@ class Reader:
         program, *arguments = shlex.split(command)
         path, variable = {"moonctl": (moonctl_binary(), "MOONCTL_ENDPOINTS"), "etcdctl": (ETCDCTL_35, "ETCDCTL_ENDPOINTS")}[program]
         done = subprocess.run([path, *arguments], cwd=self.directory, env={**os.environ, variable: self.member.address},
-                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=120)
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=120, check=False)
         return done.returncode, done.stdout
 
     def run(self, command):
@@ -42,9 +42,9 @@ class Reader:
         text = (ROOT / page).read_text()
         if section:
             text = text.split("# %s\n" % section)[1].split("\n## ")[0]
-        transcript = "".join(re.findall(r"^```console\n(.*?)^```", text, re.M | re.S))
+        transcript = "".join(re.findall(r"^```console\n(.*?)^```", text, re.MULTILINE | re.DOTALL))
         assert transcript
-        for step in re.split(r"^\$ ", transcript, flags=re.M)[1:]:
+        for step in re.split(r"^\$ ", transcript, flags=re.MULTILINE)[1:]:
             command, *lines = step.splitlines()
             pattern = "".join(r"(.*\n)*" if line.strip() == "…" else re.escape(line) + "\n" for line in lines)
             output = self.type(command)[1]
