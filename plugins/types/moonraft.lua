@@ -22,8 +22,10 @@
 ---@alias moonraft.kind "put"|"range"|"delete_range"|"compare"|"watch"|"lease_key"
 ---@alias moonraft.identity {user: string, roles: string[]?, claims: table<string, any>?, expires: number?, cache: number?, session: string?, external: boolean?, bearer: boolean?, unprivileged: boolean?}
 ---@alias moonraft.plugin {id: string, name: string, version: string, member: string, vm: "request"|"worker"|"events"}
+---@alias moonraft.change {key: string, old: moonraft.side?, new: moonraft.side?, author: moonraft.id, cause: "client"|"plugin"|"lease"|"unknown", revision: integer?}
+---@alias moonraft.side {value: string, json: any, lease: integer}
 ---@alias moonraft.kv {key: string, value: string, create_revision: integer, mod_revision: integer, version: integer, lease: integer}
----@alias moonraft.event {key: string?, value: string?, create_revision: integer?, mod_revision: integer?, version: integer?, lease: integer?, type: string, id: string, revision: integer, sub: integer, time: number, source: string, reason: string?, author: string?, fields: table?}
+---@alias moonraft.event {key: string?, value: string?, create_revision: integer?, mod_revision: integer?, version: integer?, lease: integer?, type: string, id: string, revision: integer, sub: integer, time: number, source: string, cause: string?, reason: string?, author: string?, fields: table?}
 ---@alias moonraft.run {time: number, step: integer, cursor: string?, version: string?}
 ---@alias moonraft.job_run {time: number, step: integer, cursor: string?, version: string?, args: any, previous_version: string?, missed: {revision: integer, lease: integer}?}
 ---@alias moonraft.kubernetes_object {api_version: string, kind: string, name: string?, namespace: string?, uid: string?, labels: table<string, string>, annotations: table<string, string>, encoding: "protobuf"|"json"}
@@ -134,6 +136,41 @@ function log.warn(message, fields) end
 ---@param fields? table<string, any>
 function log.error(message, fields) end
 
+---@class rulelib
+rule = {}
+
+---Calls the function for each key that would change. It may reject.
+---
+---May be called at file scope and in init.
+---@param prefix string
+---@param fn fun(change: moonraft.change): boolean?, string?, moonraft.code?
+function rule.validate(prefix, fn) end
+
+---The same before validation. It may also edit the value and add writes.
+---
+---May be called at file scope and in init.
+---@param prefix string
+---@param fn fun(change: moonraft.change): boolean?, string?, moonraft.code?
+function rule.mutate(prefix, fn) end
+
+---Calls the function after each change, at least once in the cluster.
+---
+---May be called at file scope and in init.
+---@param prefix string
+---@param fn fun(change: moonraft.change): boolean?, string?, moonraft.code?
+function rule.observe(prefix, fn) end
+
+---What a plugin in one file may do, and its metrics and timers, with the keys of `plugin.toml`.
+---
+---May be called at file scope.
+---@param declaration table
+function declare(declaration) end
+
+---Registers a test.
+---@param name string
+---@param fn fun(t: moonraft.test)
+function test(name, fn) end
+
 ---@class hooklib
 hook = {}
 
@@ -143,13 +180,13 @@ hook = {}
 ---@param name "authz"|"admit_mutate"|"admit_validate"
 function hook.skip(name) end
 
----The hook depends on its arguments and the configuration alone, so the node may cache its decisions.
+---Lets the member cache the hook's decisions to allow. The hook must not keep variables between calls, or use clocks or random numbers. Nothing is cached if it reads a value or `id.claims`, or calls a function such as `kv.get`. Use `op:within` and `op:touches` rather than `op.key`, so that one decision covers many keys.
 ---
 ---May be called in init.
 ---@param name "authz"|"admit_validate"
 function hook.pure(name) end
 
----authn also gets the SPIFFE ids of client certificates.
+---`authn` also gets the SPIFFE id of a verified client certificate, if the call has no token. The identity expires with the certificate, and an id that no plugin recognizes is ignored.
 ---
 ---May be called in init.
 function hook.certificates() end
@@ -200,20 +237,20 @@ function hook.check_pattern(key, pattern) end
 ---@field null lightuserdata the null value
 json = {}
 
----JSON text with sorted keys.
+---JSON text with sorted keys. An empty table becomes an object, unless `json.array` has marked it. A string that is not UTF-8 raises an error, unless `invalid` is `replace`. The text can have 4 MiB, or a quarter of the VM's memory if that is more.
 ---@param value any
 ---@param options? {invalid: "error"|"replace"}
 ---@return string
 function json.encode(value, options) end
 
----The value; or nil, why the text cannot be read, and `limit` if it may be JSON nevertheless.
+---The value; or nil, why the text cannot be read, and `limit` if it may be JSON nevertheless. Integers outside the signed 64-bit range are rounded to floats.
 ---@param text string
 ---@return any
 ---@return string?
 ---@return "limit"?
 function json.decode(text) end
 
----One field of a JSON text, or nil if there is none. It fails like `decode`, and is faster.
+---One field of a JSON text, or nil if there is none. It fails like `decode`, and is faster. But each call is charged for the whole text.
 ---@param text string
 ---@param path string|(string|integer)[]
 ---@return any
@@ -221,7 +258,7 @@ function json.decode(text) end
 ---@return "limit"?
 function json.get(text, path) end
 
----The first and last occurrence of a field in any JSON text, with exact numbers; nil and why if it is not JSON.
+---The first and last occurrence of a field in any JSON text, with exact numbers; nil and why if it is not JSON. It also reads ambiguous texts. `type` is the JSON type, and all but arrays and objects have a `text`, which is the same for equal numbers.
 ---@param text string
 ---@param path string|(string|integer)[]
 ---@return {type: string, text: string?}[]?
@@ -238,13 +275,13 @@ function json.array(t) end
 ---@return boolean
 function json.is_array(value) end
 
----A function that returns the error in a JSON document, or nil; path of a field = its type.
+---A function that returns the error in a JSON document, or nil. It checks only the types of fields, and is cheaper than a schema. The arguments are as in the configuration of the plugin key-validation.
 ---@param fields table<string, string>
 ---@param closed? boolean
 ---@return fun(text: string): string?
 function json.shape(fields, closed) end
 
----A function that returns how a document violates a JSON Schema, or nil; nil and why if it is no schema.
+---A function that returns how a document violates a JSON Schema, or nil; nil and why if it is no schema. The third result warns of a misspelled keyword. With `decoded`, the function takes a value instead of a text. `schemas` has other schemas by URI for `$ref`; nothing is fetched. Messages never quote the document's values. Compiling 1 KB costs about 10,000 instructions and checking it 250 to 3,000, so compile a schema once.
 ---@param schema string|table|boolean
 ---@param options? {decoded: boolean?, schemas: table<string, string|table|boolean>?}
 ---@return (fun(document: any): string?)?
@@ -252,7 +289,7 @@ function json.shape(fields, closed) end
 ---@return string?
 function json.schema(schema, options) end
 
----The JSON text with one field changed, or removed without a value. Every other byte stays.
+---The JSON text with one field changed, or removed without a value. Every other byte stays. It creates missing objects along the path, and returns nil and a message if another value is in the way.
 ---@param text string
 ---@param path string|(string|integer)[]
 ---@param value? any
@@ -264,14 +301,14 @@ function json.set(text, path, value) end
 ---@class regexlib
 regex = {}
 
----A regular expression, or nil and the error in the pattern. Flags: i, m, s, x, u.
+---A regular expression, or nil and the error in the pattern. The flags are PCRE2's `i`, `m`, `s` and `x`, and `u` for UTF-8. With the default budget, a group can repeat about 10,000 times.
 ---@param pattern string
 ---@param flags? string
 ---@return moonraft.regex?
 ---@return string?
 function regex.compile(pattern, flags) end
 
----Whether a regular expression matches somewhere in the text.
+---Whether a regular expression matches somewhere in the text. It compiles the pattern at each call, and raises an error if it is invalid.
 ---@param pattern string
 ---@param text string
 ---@param flags? string
@@ -293,12 +330,12 @@ local regex = {}
 ---@return boolean
 function regex:test(text) end
 
----The groups of the first match, or the whole match if there are no groups; nil without a match.
+---The groups of the first match, or the whole match if there are no groups; nil without a match. An unused group is `false`.
 ---@param text string
 ---@return string|false|nil ...
 function regex:match(text) end
 
----The first and last byte of the first match, and its groups; nil without a match.
+---The first and last byte of the first match, and its groups; nil without a match. `^` does not match at a later `init`.
 ---@param text string
 ---@param init? integer
 ---@return integer?
@@ -317,7 +354,7 @@ function regex:gsub(text, replacement, n) end
 ---@class yamllib
 yaml = {}
 
----The value of one document, or nil and why the text is not YAML.
+---The value of one document, or nil and why the text is not YAML. An empty text is `json.null`. A text can have 1 MiB, but above 250 KiB it needs a larger time budget.
 ---@param text string
 ---@return any
 ---@return string?
@@ -343,7 +380,7 @@ protobuf = {}
 ---@return string?
 function protobuf.decode(bytes) end
 
----The value of a field; nil if it is absent; nil and the reason if it cannot be read.
+---The value of a field; nil if it is absent; nil and the reason if it cannot be read. The path `{ 2, 1 }` is field 1 of the message in field 2. If a field occurs twice, the last value wins and messages are merged, but a `oneof` is not recognized. proto3 omits fields that are 0, false or empty. Unsigned values from 2^63 on are negative, so compare them with `math.ult`. `type` is a scalar type of protobuf, `enum`, or `message` for bytes.
 ---@param bytes string
 ---@param path integer|integer[]
 ---@param type moonraft.protobuf_type
@@ -351,7 +388,7 @@ function protobuf.decode(bytes) end
 ---@return string?
 function protobuf.get(bytes, path, type) end
 
----All values of a repeated field, packed or not; or nil and the reason.
+---All values of a repeated field, packed or not; or nil and the reason. The fields along the path may be repeated too.
 ---@param bytes string
 ---@param path integer|integer[]
 ---@param type moonraft.protobuf_type
@@ -362,7 +399,7 @@ function protobuf.list(bytes, path, type) end
 ---@class kuberneteslib
 kubernetes = {}
 
----The type and metadata of an object that the API server stored, or nil and the reason.
+---The `api_version`, `kind`, `name`, `namespace`, `uid`, `labels`, `annotations` and `encoding` of an object that the API server stored, or nil and the reason. It reads protobuf and JSON, but neither CBOR nor encrypted objects.
 ---@param value string
 ---@return moonraft.kubernetes_object?
 ---@return string?
@@ -371,7 +408,7 @@ function kubernetes.object(value) end
 ---@class base64lib
 base64 = {}
 
----Base64 text.
+---Base64 text. The form `url` has no padding.
 ---@param bytes string
 ---@param form? "standard"|"url"
 ---@return string
@@ -418,7 +455,7 @@ function hash.crc32(bytes) end
 ---@class globlib
 glob = {}
 
----Whether a string matches a glob: * but '/', ** anything, ? one byte, [a-z].
+---Whether a string matches a glob. `*` and `?` do not match `/`, but `**` does. `[a-z]` and `[!a-z]` are sets, and `\` escapes a character.
 ---@param pattern string
 ---@param text string
 ---@return boolean
@@ -463,7 +500,7 @@ function time.rfc3339(t) end
 ---@return number?
 function time.parse(text) end
 
----Date, time of day and weekday in a time zone like `Europe/Berlin`.
+---The fields of Lua's `os.date` in a time zone of the system, such as `Europe/Berlin`. It adds `weekday`, such as `monday`, and `offset`, the seconds ahead of UTC.
 ---@param zone string
 ---@param t? number
 ---@return moonraft.date
@@ -493,7 +530,7 @@ function store.set(key, value, ttl) end
 ---@param key string
 function store.delete(key) end
 
----Adds to a shared integer and returns the sum.
+---Atomically adds to a shared integer and returns the sum.
 ---
 ---May be called everywhere but at file scope. Needs the capability `store`.
 ---@param key string
@@ -505,7 +542,7 @@ function store.incr(key, n, ttl) end
 ---@class limitlib
 limit = {}
 
----Counts one event; false if there were more in this second, in the whole cluster.
+---Counts one event; false if there were more in this second, in the whole cluster. It is always true for the member's own deletes, such as an expiry.
 ---
 ---May be called everywhere but at file scope. Needs the capability `store`.
 ---@param key string
@@ -538,13 +575,13 @@ function metric:set(value, ...) end
 ---@param ... string
 function metric:observe(value, ...) end
 
----Removes the series with these labels, if there is one.
+---Removes the series with these labels, so that it no longer counts against `max_series`.
 ---
 ---May be called everywhere but at file scope. Needs the capability `metrics`.
 ---@param ... string
 function metric:remove(...) end
 
----Makes rec:count() feed this counter or histogram.
+---Makes `rec:count` and `hook.records` feed this counter or histogram.
 ---
 ---May be called in init. Needs the capability `metrics`.
 ---@param rule moonraft.metric_rule
@@ -561,7 +598,7 @@ kv = {}
 ---@return moonraft.kv?
 function kv.get(key, options) end
 
----At most 100 keys and 1 MiB; true when there are more.
+---At most 100 keys and 1 MiB, but always the first pair; true when there are more.
 ---
 ---May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health, procedure, timer, job. Needs the capability `kv.read`.
 ---@param query moonraft.range
@@ -576,14 +613,14 @@ function kv.range(query) end
 ---@return fun(): moonraft.kv?
 function kv.pairs(query) end
 
----The number of keys, counted up to the limit.
+---The number of keys, counted up to the query's `limit`, which can be 100,000.
 ---
 ---May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health, procedure, timer, job. Needs the capability `kv.read`.
 ---@param query moonraft.range
 ---@return integer
 function kv.count(query) end
 
----The number of keys below a prefix, and the bytes of these keys and their values.
+---The number of keys below a prefix, and the bytes of these keys and their values. Its cost does not depend on their number.
 ---
 ---May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health, procedure, timer, job. Needs the capability `kv.read`.
 ---@param prefix string
@@ -591,7 +628,7 @@ function kv.count(query) end
 ---@return {keys: integer, bytes: integer}
 function kv.stats(prefix, options) end
 
----The pair with the lowest revision or version, or the highest, without its value.
+---Of up to 100,000 pairs, the one with the lowest or highest `create_revision`, `mod_revision` or `version`, without its value.
 ---
 ---May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health, procedure, timer, job. Needs the capability `kv.read`.
 ---@param query moonraft.range
@@ -600,7 +637,7 @@ function kv.stats(prefix, options) end
 ---@return moonraft.kv?
 function kv.first(query, order, descending) end
 
----Seconds since a revision was written: at least the first number, at most the second one.
+---Seconds since a revision was written: at least the first number, at most the second one. They come from the leader's clock, and normally differ by less than 2 seconds, or by 3% for old revisions. Revisions from etcd, or from before release 0.6, have no upper bound.
 ---
 ---May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health, procedure, timer, job. Needs the capability `kv.read`.
 ---@param revision integer
@@ -638,7 +675,7 @@ function kv.delete(keys) end
 ---@class leaselib
 lease = {}
 
----Granted and remaining time of a lease, and its keys; nil if it does not exist.
+---A lease's granted `ttl`, `remaining` seconds, `owner` and `key_count`, and its `keys` unless there are more than 1,000; nil if it does not exist. A client can replace the lease afterwards, so enforce a maximum with the condition `max_ttl`.
 ---
 ---May be called in authz, admit_mutate, admit_validate, procedure, timer, job. Needs the capability `kv.read`.
 ---@param id integer
@@ -707,7 +744,7 @@ function state.incr(key, n) end
 ---@class jwtlib
 jwt = {}
 
----A key set from a JWKS or PEM file, or a secret.
+---A key set from a JWKS or PEM file, or a secret. The member reloads the file when it changes, and logs the keys that it skips, such as RSA keys below 2048 bits. A set that cannot be refreshed expires after `keys_max_age` seconds, by default seven days.
 ---
 ---May be called in init. Needs the capability `jwt`.
 ---@param source moonraft.file|moonraft.secret
@@ -715,14 +752,14 @@ jwt = {}
 ---@return moonraft.keys
 function jwt.keys(source, options) end
 
----The key set of an OpenID issuer. It also needs the capability network.
+---The key set of an OpenID `issuer`, which verifies only that issuer's tokens. It also needs the capability `network`. The other options are those of the plugin auth: `discovery_url`, `ca`, `token_file`, `refresh`, `algorithms` and `keys_max_age`.
 ---
 ---May be called in init. Needs the capability `jwt`.
 ---@param options table
 ---@return moonraft.keys
 function jwt.discover(options) end
 
----The claims, or nil and the reason.
+---The claims, or nil and the reason. The options are the expected `issuer` and `audience`, a `leeway` for clock skew (60 seconds by default), the claims to `require` (`exp` by default), and a `max_age` in seconds since `iat`. It supports `EdDSA`, `RS256`, `PS256`, `ES256` and `HS256`, and these four also with 384 and 512. An HS algorithm works only if the key set lists it in `algorithms`.
 ---
 ---May be called in authn, authz, admit_mutate, admit_validate, procedure. Needs the capability `jwt`.
 ---@param token moonraft.secret|string
@@ -735,7 +772,7 @@ function jwt.verify(token, keys, options) end
 ---@class bcryptlib
 bcrypt = {}
 
----Whether a password matches a bcrypt hash; on worker VMs only.
+---Whether a password matches a bcrypt hash. It works only while `authn` checks a password, for two hashes with a cost of at most 14. Its time does not count against the budget.
 ---
 ---May be called in authn. Needs the capability `bcrypt`.
 ---@param secret moonraft.secret|string
@@ -808,7 +845,7 @@ function secret:equals(other) end
 ---@return integer
 function secret:length() end
 
----Whether it matches a bcrypt hash; on worker VMs only.
+---The same as `bcrypt.verify`.
 ---
 ---May be called in authn. Needs the capability `bcrypt`.
 ---@param hash string
@@ -862,13 +899,13 @@ function req:op(i) end
 ---@return fun(): integer, moonraft.op
 function req:ops() end
 
----Adds a warning to the response.
+---Adds a warning to the response. A request can have 8, of 256 bytes each.
 ---
 ---May be called in authz, admit_mutate, admit_validate.
 ---@param text string
 function req:warn(text) end
 
----Adds to the audit record.
+---Adds a value to the audit record, as `ID/name`. A request can have 16, of 256 bytes each.
 ---
 ---May be called in authz, admit_mutate, admit_validate.
 ---@param name string
@@ -881,7 +918,7 @@ function req:annotate(name, value) end
 ---@param class "high"|"normal"|"low"
 function req:set_class(class) end
 
----Sets a condition that is checked in the same step as the write; text and code are for the client.
+---Sets a condition that is checked in the same step as the write; text and code are for the client. It has no effect in a request that writes nothing.
 ---
 ---May be called in admit_mutate, admit_validate.
 ---@param requirement moonraft.requirement
@@ -940,13 +977,13 @@ function op:set_value(value) end
 ---@param id integer
 function op:set_lease(id) end
 
----Changes the key.
+---Changes the key of a put, range or delete. An op that a plugin has added must stay within its `writes` or yours.
 ---
 ---May be called in admit_mutate.
 ---@param key string
 function op:set_key(key) end
 
----Changes the end of a range.
+---Changes the end of a range. With nil, it becomes a single key.
 ---
 ---May be called in admit_mutate.
 ---@param key? string
@@ -979,7 +1016,7 @@ function op:put(key, value, options) end
 ---@param keys string|moonraft.range
 function op:delete(keys) end
 
----Sets a condition that counts only if this op runs, and that sees the writes before it.
+---Sets a condition that counts only if this op runs, and that sees the writes before it. Limits such as `max_keys` still count the whole request.
 ---
 ---May be called in admit_mutate, admit_validate.
 ---@param requirement moonraft.requirement
@@ -1004,6 +1041,31 @@ function op:deleted(prefix) end
 ---@return moonraft.kv?
 function op:previous() end
 
+---@class moonraft.id
+---@field user string?
+---@field roles string[]
+---@field peer string?
+---@field source "none"|"plugin"|"core"|"timer"|"member"
+---@field claims table<string, any>
+local id = {}
+
+---@param name string
+---@return boolean
+function id:has_role(name) end
+
+---Whether the caller is one of the users (`*`: any with a name; the empty string: one without) or has one of the roles; with neither list, always.
+---@param users string[]?
+---@param roles string[]?
+---@return boolean
+function id:matches(users, roles) end
+
+---Whether the caller's roles and the `authz` hooks would allow a put of this key.
+---
+---May be called in admit_mutate, admit_validate, procedure, timer, job. Needs the capability `kv.read`.
+---@param key string
+---@return boolean
+function id:may_write(key) end
+
 ---@class moonraft.cred
 ---@field kind "password"|"token"|"session"|"certificate"
 ---@field user string?
@@ -1011,7 +1073,7 @@ function op:previous() end
 ---@field token moonraft.secret?
 local cred = {}
 
----A metadata value of the request.
+---A metadata value of the request, by its name in lower case. `authorization` and `token` are not available.
 ---
 ---May be called in authn.
 ---@param name string
@@ -1087,29 +1149,6 @@ function rec:json(options) end
 ---
 ---May be called in audit. Needs the capability `metrics`.
 function rec:count() end
-
----Registers a test.
----@param name string
----@param fn fun(t: moonraft.test)
-function test(name, fn) end
-
----@class moonraft.id
----@field user string?
----@field roles string[]
----@field peer string?
----@field source "none"|"plugin"|"core"|"timer"|"member"
----@field claims table<string, any>
-local id = {}
-
----@param name string
----@return boolean
-function id:has_role(name) end
-
----Whether the caller is one of the users (`*`: any with a name; the empty string: one without) or has one of the roles; with neither list, always.
----@param users string[]?
----@param roles string[]?
----@return boolean
-function id:matches(users, roles) end
 
 ---@class moonraft.peer
 ---@field address string?
