@@ -9,7 +9,6 @@ failed transaction returns the new value, so a retry is one request.
 
 import argparse
 import asyncio
-import re
 import tempfile
 import time
 from pathlib import Path
@@ -24,12 +23,9 @@ KEY = b"/counters/n"
 
 
 def install(directory):
-    """Writes the cookbook's counter, and returns the flags that load it."""
-    recipe = re.search(r"^## \d+\. A counter\n.*?(?=^## )", (ROOT / "docs/plugins/cookbook.md").read_text(), re.M | re.S)
-    for path, body in re.findall(r"^```\w+\n(?:#|--) (\S+)\n(.*?)^```", recipe.group(), re.M | re.S):
-        (directory / path).parent.mkdir(parents=True, exist_ok=True)
-        (directory / path).write_text(body)
-    return ["--config", directory / "node.toml", "--plugins.folder", directory / "plugins"]
+    """Binds the cookbook's counter, and returns the flags that load it."""
+    (directory / "node.toml").write_text('[[plugin]]\nname = "counter"\n')
+    return ["--config", directory / "node.toml", "--plugins.folder", ROOT / "Examples/recipes"]
 
 
 async def call(kv, _):

@@ -134,7 +134,7 @@ def test_the_indexes_of_the_guide_are_exact_although_clients_write_while_they_ar
 def test_the_unique_field_reports_stored_duplicates_and_its_export_imports_again(cluster, client, tmp_path):
     fill(client, [(b"/logins/" + name, b'{"email": "%s"}' % name[:1]) for name in (b"a", b"a2", b"b")])
     bindings, duplicate = install(tmp_path, ["A unique field"]), 'put "/logins/a2": refused by unique-email: this email is in use'
-    activate(cluster, tmp_path / "plugins/unique-email", bindings=bindings)
+    activate(cluster, tmp_path / "plugins/unique-email.lua", bindings=bindings)
     rerun = moonctl(cluster, "plugin", "run", "unique-email/build", check=False)
     assert rerun.returncode == 1 and rerun.stdout.startswith('"/logins/a2": this email is in use\n')
     scan = moonctl(cluster, "plugin", "scan", "--live", "--prefix", "/logins/", "--exit-code", check=False)
@@ -183,11 +183,11 @@ def test_the_bin_recovers_each_missed_expiry_and_reports_those_that_are_compacte
     bindings = install(tmp_path, ["A bin for expired keys"])
     full = tmp_path / "full.toml"
     full.write_text(bindings.read_text() + '[[plugin]]\nname = "quota"\nconfig.rules = [{ prefix = "/bin/", keys = 0 }]\n')
-    activate(cluster, tmp_path / "plugins/bin", ROOT / "plugins/quota", bindings=full)
+    activate(cluster, tmp_path / "plugins/bin.lua", ROOT / "plugins/quota", bindings=full)
     miss(b"compacted", 2)
     client.compact(client.revision())
     miss(b"kept", 120)
-    activate(cluster, tmp_path / "plugins/bin", bindings=bindings)
+    activate(cluster, tmp_path / "plugins/bin.lua", bindings=bindings)
     recovery = moonctl(cluster, "plugin", "run", "bin/recover", check=False)
     assert recovery.returncode == 1 and recovery.stdout.startswith("2 missed ends up to revision")
     assert len(contents(client, b"/bin/")) == 120 and "missed" not in moonctl(cluster, "plugin", "status").stdout
@@ -245,8 +245,7 @@ class TestTools:
 
     def test_a_plugin_test_has_leases_jobs_and_output(self, tmp_path):
         install(tmp_path, ["A bin for expired keys"])
-        (tmp_path / "plugins/bin/tests").mkdir()
-        (tmp_path / "plugins/bin/tests/bin_test.lua").write_text("""
+        (tmp_path / "plugins/bin_test.lua").write_text("""
             test("an expired session is kept, a revoked one is not", function(t)
               local p = t.plugin{}
               for lease, key in ipairs{ "/sessions/expired", "/sessions/revoked" } do
@@ -264,4 +263,4 @@ class TestTools:
               t.equal(p:kv_get("/bin/sessions/missed"), "m")
             end)
             """)
-        assert re.search(r"\| expired:\s1", run([SERVER_BINARY, "plugin", "test", tmp_path / "plugins/bin"]).stdout)
+        assert re.search(r"\| expired:\s1", run([SERVER_BINARY, "plugin", "test", tmp_path / "plugins/bin.lua"]).stdout)

@@ -1,4 +1,4 @@
-"""Every recipe of docs/plugins/cookbook.md keeps its rule at every revision, while all of them run together.
+"""Every recipe in Examples/recipes keeps its invariant at every revision, while all of them run together.
 
 Method: eight users send random puts, transactions, range deletes, calls and revocations to three members. Leases expire, the
 leader hands over, and is killed. Afterwards the whole history is replayed through the invariants of support/recipe_models.py.

@@ -1,6 +1,6 @@
-"""Recipes of docs/plugins/cookbook.md do what they say, as printed, on three members.
+"""The recipes in Examples/recipes do what they say, on three members.
 
-Method: the recipes' files and bindings are taken from the page. Each is used through every member.
+Method: each recipe is used through every member.
 Recipes that need users are in test_recipes_with_users.py.
 """
 
@@ -17,7 +17,7 @@ import grpc
 import pytest
 
 from clusters import leader_and_followers
-from cookbook import install, members_with, recipes
+from cookbook import FOLDER, members_with, recipes
 from harness import (
     ETCDCTL_35, ROOT, SERVER_BINARY, eventually, failure, prefix_end, put_op, range_op, run, txn_op, without_id)
 
@@ -51,6 +51,18 @@ def test_every_recipe_has_a_test():
 
     assert set(TESTED_ELSEWHERE) <= set(recipes())
     assert [title for title in recipes() if not is_tested(title)] == []
+
+
+def test_the_cookbook_links_every_recipe():
+    page = (ROOT / "docs/plugins/cookbook.md").read_text()
+    for title, files in recipes().items():
+        row, = re.findall(r"^\| \[%s\].*" % re.escape(title), page, re.M)
+        assert set(re.findall(r"Examples/recipes/([^)]+)\)", row)) == {file.name for file in files}
+
+
+@pytest.mark.parametrize("name", sorted(file.name.removesuffix("_test.lua") for file in FOLDER.glob("*_test.lua")))
+def test_a_recipe_passes_its_own_tests(binary, name):
+    assert re.search(r"^[1-9]\d* passed, 0 failed", run([SERVER_BINARY, "plugin", "test", FOLDER / (name + ".lua")]).stdout, re.M)
 
 
 def test_no_accidental_mass_delete(cluster):
@@ -121,20 +133,6 @@ def test_no_unbounded_reads(cluster):
         assert len(client.range(b"/pages/001", everything[1]).kvs) == 500
 
 
-def test_the_longest_lease_may_have_a_fraction(tmp_path, binary):
-    install(tmp_path, ["Locks need a short lease"])
-    (tmp_path / "plugins/leased/tests").mkdir()
-    (tmp_path / "plugins/leased/tests/fraction_test.lua").write_text("""
-test("a fraction", function(t)
-  local p = t.plugin{ config = { longest = { ["/l/"] = "60500ms" } },
-    leases = { [7] = { ttl = 60 }, [8] = { ttl = 61 } } }
-  t.allowed(p:admit_validate({ rpc = "put", key = "/l/a", lease = 7 }))
-  t.denied(p:admit_validate({ rpc = "put", key = "/l/a", lease = 8 }), nil, "at most 60 seconds")
-end)
-""")
-    run([SERVER_BINARY, "plugin", "test", str(tmp_path / "plugins/leased")])
-
-
 def test_locks_need_a_short_lease(cluster):
     for member in cluster.serving():
         short, long = member.client.grant(60).ID, member.client.grant(61).ID
@@ -155,6 +153,7 @@ def test_quiet_hours(cluster):
         outcome = failure(member.client.put, b"/prod/a") if before >= 20 or before < 6 else member.client.put(b"/prod/a")
         if before == hour() and (before >= 20 or before < 6):
             assert outcome == ("FAILED_PRECONDITION", "plugin quiet-hours: no changes from 20 to 6 o'clock")
+        assert failure(member.client.put, b"/prod/a", lease=member.client.grant(600).ID)[1].startswith("plugin quiet-hours: no ")
 
 
 def test_the_author_inside_the_value(cluster):
@@ -189,7 +188,7 @@ def test_the_age_of_the_oldest_job(cluster):
 def test_no_secret_value_in_any_file(tmp_path, binary):
     """Runs the two commands of the recipe against each member."""
     title = "No secret value in any file"
-    write, search = re.search(r"^```sh\n(.*?)^```", recipes()[title], re.M | re.S).group(1).splitlines()
+    write, search = re.findall(r"^# +\$ (.*)", (FOLDER / "secrets.toml").read_text(), re.M)
     environment = {"PATH": "%s:%s" % (Path(ETCDCTL_35).parent, os.environ["PATH"]), "ETCDCTL_DIAL_TIMEOUT": "10s",
                    "ETCDCTL_COMMAND_TIMEOUT": "10s"}
     with members_with(tmp_path, [title]) as cluster:

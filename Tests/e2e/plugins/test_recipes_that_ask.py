@@ -1,4 +1,4 @@
-"""Recipes of docs/plugins/cookbook.md that ask another system do what they say, as printed.
+"""The recipes in Examples/recipes that ask another system do what they say.
 
 Method: one member asks a stand-in, which also sends what a real system rarely does.
 """

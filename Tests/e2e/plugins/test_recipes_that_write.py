@@ -1,4 +1,4 @@
-"""The recipes of docs/plugins/cookbook.md whose scripts write hold as printed, with up to 100 writers on three members."""
+"""The recipes in Examples/recipes whose scripts write hold with up to 100 writers on three members."""
 
 import json
 import random
@@ -10,7 +10,8 @@ import pytest
 
 from clusters import ctl
 from cookbook import members_with, recipes
-from harness import compare, delete_op, eventually, failure, moonctl_binary, prefix_end, put_op
+from harness import Server, compare, delete_op, eventually, failure, moonctl_binary, prefix_end, put_op
+from plugin_files import Plugins
 from procedures import PATIENCE, call, concurrently, contents
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(240)]
@@ -39,8 +40,9 @@ def outcome(function, *arguments, **fields):
 def test_each_script_has_at_most_30_lines():
     """The unique field is longer, because it also swaps addresses and reports stored duplicates. The index has no script."""
     for title in {*RECIPES, "A nightly clean-up"} - {"A secondary index", "A unique field"}:
-        script = re.search(r"^```lua\n--.*?\n(.*?)^```", recipes()[title], re.M | re.S).group(1)
-        assert len(script.splitlines()) <= 30, title
+        script, = recipes()[title]
+        code = re.sub(r"(?m)^--.*|^declare {(.*}$|(.*\n)+?})", "", script.read_text())
+        assert len([line for line in code.splitlines() if line]) <= 30, title
 
 
 @WRITERS
@@ -168,6 +170,32 @@ def test_an_approval_that_can_be_used_once(cluster):
     results = concurrently(cluster, lambda client, _: outcome(client.put, b"/releases/web", b"v2", timeout=PATIENCE))
     assert results.count(None) == 1 and set(results) == {None, "plugin approval: this value has no approval"}
     assert client.get(b"/releases/web").version == 1 and contents(client, b"/approvals/") == {}
+
+
+APPROVAL_HOOK = """
+return { admit_mutate = function(req)
+  for _, op in req:ops() do
+    if op.kind == "put" and op:within("/releases/") then
+      if op:will_run() and not kv.get("/approvals" .. op.key) then return false, "no approval" end
+      op:delete("/approvals" .. op.key)
+    end
+  end
+end }
+"""
+
+
+def test_a_hook_uses_up_only_the_approval_of_the_branch_that_runs(tmp_path, binary):
+    plugins = Plugins(tmp_path)
+    plugins.write("approval", ["admit_mutate"], APPROVAL_HOOK, 'capabilities = ["kv.read"]\nwrites = ["/approvals/"]\n')
+    member = Server(tmp_path, config=plugins.bind('[[plugin]]\nname = "approval"\n')).start()
+    try:
+        with member.client() as client:
+            client.txn([], [put_op(b"/approvals/releases/a"), put_op(b"/approvals/releases/b")])
+            client.txn([compare(b"/missing", "VERSION", "GREATER", 0)], [put_op(b"/releases/a")], [put_op(b"/releases/b")])
+            assert set(contents(client, b"/")) == {"/approvals/releases/a", "/releases/b"}
+            assert failure(client.put, b"/releases/b")[1] == "plugin approval: no approval"
+    finally:
+        member.stop()
 
 
 def test_a_nightly_clean_up(tmp_path, binary):

@@ -1,4 +1,4 @@
-"""Recipes of docs/plugins/cookbook.md that tell callers apart do what they say, as printed, on three members.
+"""The recipes in Examples/recipes that tell callers apart do what they say, on three members.
 
 Method: one cluster has users and roles of its own. Another one trusts an identity provider, whose keys openssl makes.
 """
@@ -117,6 +117,8 @@ def test_the_author_is_who_logged_in(cluster, login):
         alice = login(member, "alice")
         alice.put(b"/docs/a", b'{"n": 1.0,  "updated-by": "root"}')
         assert alice.get(b"/docs/a").value == b'{"n": 1.0,  "updated-by": "alice"}'
+        login(member, "deploy").put(b"/docs/a", ignore_value=True)
+        assert alice.get(b"/docs/a").value == b'{"n": 1.0,  "updated-by": "deploy"}'
 
 
 def test_rate_limit_for_each_user(cluster, login):

@@ -5,7 +5,6 @@ members at once while leaders die. What the store holds in the end, and what eve
 """
 
 import json
-import re
 import threading
 import urllib.request
 
@@ -14,7 +13,8 @@ import pytest
 
 from cluster import Cluster
 from clusters import FLAGS, leader_and_followers
-from harness import ROOT, Client, compare, delete_op, eventually, failure, prefix_end, put_op, txn_op, without_id
+from cookbook import copy_recipe
+from harness import Client, compare, delete_op, eventually, failure, prefix_end, put_op, txn_op, without_id
 from live_files import lines_in
 from plugin_files import AUDITOR, Plugins
 
@@ -54,18 +54,6 @@ WAITS = ("FAILED_PRECONDITION", "plugin fence: you do not hold the lock")
 NO_BULK = ("FAILED_PRECONDITION", "plugin bulk: no bulk deletes")
 
 
-def install_recipe(directory, title):
-    """Writes the plugin of a recipe in docs/plugins/cookbook.md as printed; returns its binding."""
-    text = (ROOT / "docs/plugins/cookbook.md").read_text()
-    recipe = re.search(r"^## \d+\. %s\n.*?(?=^## |\Z)" % title, text, re.M | re.S).group()
-    files = dict(re.findall(r"^```\w+\n(?:#|--) (\S+)\n(.*?)^```", recipe, re.M | re.S))
-    binding = files.pop("node.toml")
-    for path, body in files.items():
-        (directory / path).parent.mkdir(parents=True, exist_ok=True)
-        (directory / path).write_text(body)
-    return binding
-
-
 @pytest.fixture(scope="module")
 def guarded(tmp_path_factory, binary):
     directory = tmp_path_factory.mktemp("requirements")
@@ -73,7 +61,7 @@ def guarded(tmp_path_factory, binary):
     for name, lua in [("quota", QUOTA), ("bulk", BULK)]:
         plugins.write(name, ["admit_validate"], lua)
     plugins.write("auditor", ["init", "audit"], AUDITOR, 'capabilities = ["file.append"]\n')
-    config = plugins.bind(BINDINGS + install_recipe(directory, "Only the lock holder writes"))
+    config = plugins.bind(BINDINGS + copy_recipe(directory, "Only the lock holder writes"))
     with Cluster(directory / "members", 3, FLAGS + ["--config", str(config)], token="requirements") as made:
         yield made.start()
 
@@ -185,6 +173,18 @@ def test_only_the_holder_of_a_lock_writes(guarded):
     client = guarded.list()[0].client
     assert client.get(key).value == b"30"
     assert failure(client.delete, key)[0] == "FAILED_PRECONDITION"
+
+
+def test_a_transaction_shows_the_lock_with_a_compare(guarded):
+    client = guarded.list()[1].client
+    lease, key = client.grant(600).ID, b"/ledger/compared"
+    holder, waiter = (compare(place, "CREATE", "EQUAL", client.put(place, lease=lease).header.revision)
+                      for place in (b"/locks/ledger/first", b"/locks/ledger/second"))
+    assert failure(client.txn, [waiter], [put_op(key)]) == WAITS
+    assert client.txn([holder], [put_op(key, b"held", lease=lease)]).succeeded
+    client.revoke(lease)
+    assert not client.txn([holder], [delete_op(key)]).succeeded
+    assert client.get(key).value == b"held"
 
 
 def test_the_keys_of_locks_count_too(guarded):

@@ -30,7 +30,7 @@ def test_a_newly_activated_feed_misses_no_change(tmp_path, binary):
             return run([moonctl_binary(), "--endpoints=" + leader.address, "plugin", *arguments], timeout=60).stdout
 
         def activate():
-            plugin("push", recipe / "plugins/feed", without_tests("change-feed", tmp_path), "--bindings", bindings)
+            plugin("push", recipe / "plugins/feed.lua", without_tests("change-feed", tmp_path), "--bindings", bindings)
             return int(re.search(r"after revision (\d+)", plugin("activate")).group(1))
 
         bindings.write_text(

@@ -1,6 +1,6 @@
 """A change feed loses nothing: large values, rejections, kills, reloads, changes of leader, and what it says when it must.
 
-Method: the recipe of docs/plugins/cookbook.md as printed, with a switch that makes it reject; a reader that compares the
+Method: Examples/recipes/feed.lua, with a switch that makes it reject; a reader that compares the
 feed's files with what was acknowledged.
 """
 
@@ -14,8 +14,9 @@ import pytest
 
 from cluster import Cluster
 from clusters import FLAGS, leader_and_followers
+from cookbook import copy_recipe
 from feeds import Writer, lines, verbose
-from harness import ROOT, Server, eventually, put_op
+from harness import Server, eventually, put_op
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
 
@@ -30,18 +31,10 @@ SWITCH = """function M.on_event(batch)
 
 def install(directory, switch=True):
     """Writes the recipe's plugin and a configuration that binds it; returns the configuration's path."""
-    text = (ROOT / "docs/plugins/cookbook.md").read_text()
-    recipe = re.search(r"^## \d+\. Change feed.*?(?=^## |\Z)", text, re.M | re.S).group()
-    config = '[plugins]\nfolder = "%s"\n' % (directory / "plugins")
-    for path, body in re.findall(r"^```\w+\n(?:#|--) (\S+)\n(.*?)^```", recipe, re.M | re.S):
-        if not path.startswith("plugins/"):
-            config += body
-            continue
-        if switch:
-            body = body.replace('"file.append"', '"file.append", "kv.read"')
-            body = body.replace("function M.on_event(batch)\n", SWITCH)
-        (directory / path).parent.mkdir(parents=True, exist_ok=True)
-        (directory / path).write_text(body)
+    config = '[plugins]\nfolder = "%s"\n' % (directory / "plugins") + copy_recipe(directory, "Change feed with reasons")
+    if switch:
+        script = directory / "plugins/feed.lua"
+        script.write_text(script.read_text().replace("function M.on_event(batch)\n", SWITCH))
     (directory / "moonraft.toml").write_text(config)
     return directory / "moonraft.toml"
 

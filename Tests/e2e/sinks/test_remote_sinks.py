@@ -50,9 +50,8 @@ def metric(member, name, plugin="change-feed"):
 
 
 def recipe(directory, url):
-    """The recipe of the cookbook as printed, but for the port."""
-    text = (ROOT / "docs/plugins/cookbook.md").read_text()
-    block = re.search(r"^## \d+\. A webhook for every change.*?```toml\n(.*?)```", text, re.M | re.S).group(1)
+    """The recipe of the cookbook, but for the port."""
+    block = (ROOT / "Examples/recipes/webhook.toml").read_text()
     assert "http://127.0.0.1:9000/changes" in block
     path = directory / "node.toml"
     path.write_text('[plugins]\nfolder = "%s"\n' % (ROOT / "plugins") + block.replace(

@@ -334,7 +334,11 @@ class Stamp(Model):
         writer.change(keys(b"/docs/%d"), [{"by": writer.user}, {"by": writer.user, "updated-by": "another"}])
 
     def holds(self, step):
-        assert all(document["updated-by"] == document["by"] for document in map(json.loads, step.values(b"/docs/").values()))
+        for pair in step.puts[b"/docs/"]:
+            document, before = json.loads(pair.value), step.before[b"/docs/"].get(pair.key)
+            # A put with `ignore_value` changes only the stamp.
+            may_have_kept_value = before and json.loads(before.value)["by"] == document["by"]
+            assert document["updated-by"] == document["by"] or may_have_kept_value and document["updated-by"].startswith("sso:user")
 
 
 class JobAge(Model):

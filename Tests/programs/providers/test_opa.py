@@ -1,4 +1,4 @@
-"""The recipe "A decision by OPA" asks the Open Policy Agent, which runs the printed Rego."""
+"""The recipe "A decision by OPA" asks the Open Policy Agent, which runs the recipe's Rego."""
 
 import pytest
 
@@ -14,9 +14,9 @@ BLUE, RED = ("%s:%s" % (name, password(name)) for name in ("blue", "red"))
 @pytest.fixture
 def opa(start, tmp_path):
     install(tmp_path, ["A decision by OPA"])
-    run(["opa", "check", "--strict", "moonraft.rego"])
+    run(["opa", "check", "--strict", "opa.rego"])
     address = "127.0.0.1:%d" % free_port()
-    process = start("opa", ["opa", "run", "--server", "--addr", address, "--skip-version-check", "moonraft.rego"])
+    process = start("opa", ["opa", "run", "--server", "--addr", address, "--skip-version-check", "opa.rego"])
     process.url = "http://" + address
     until(lambda: http("GET", process.url + "/health"))
     return process
@@ -57,7 +57,7 @@ def test_everybody_reads_and_each_role_writes_single_keys_in_its_directory(membe
 
 def test_only_the_result_true_allows(member, opa):
     def put_under(rules, key):
-        http("PUT", opa.url + "/v1/policies/moonraft.rego", b"package moonraft\n" + rules)
+        http("PUT", opa.url + "/v1/policies/opa.rego", b"package moonraft\n" + rules)
         return member.error_of("put", "/teams/blue/" + key, "1", user=BLUE)
 
     conflict = b"allow := true if input.user\nallow := false if input.rpc"
