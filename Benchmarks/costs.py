@@ -87,7 +87,9 @@ def measure(server, port, folder):
         assert cluster.metric("etcd_debugging_mvcc_events_total") >= CALLS * WATCHERS
         costs["watch event"] = {name: (total - costs["put"][name]) / WATCHERS for name, total in watched.items()}
     puts = [put(key, value) for key, value in scripted.writes(scripted.KEYS + CALLS)]
-    for plugin in ("policy", "json-schema", "index"):
+    with Cluster(command, port, flags=FLAGS + scripted.flags(folder, ["policy-rule"])) as cluster:
+        costs["put beside a rule"] = count(cluster, cluster.connect(), folder, "KV/Put", [put(key, VALUE) for key in keys(0)])
+    for plugin in ("policy", "policy-rule", "json-schema", "index"):
         with Cluster(command, port, flags=FLAGS + scripted.flags(folder, [plugin])) as cluster:
             costs["put with " + plugin] = count(cluster, cluster.connect(), folder, "KV/Put", puts)
     with provider_url() as url, Cluster(command, port, flags=FLAGS + scripted.flags_with_provider(folder, scripted.LOOK_UP, url)) as cluster:

@@ -61,7 +61,7 @@ def flags(directory, plugins):
     for source in (HERE.parent / "plugins", HERE / "plugins"):
         shutil.copytree(source, directory / "plugins", dirs_exist_ok=True)
     shutil.copy(HERE / "service.schema.json", directory)
-    (directory / "node.toml").write_text("".join('[[plugin]]\nname = "%s"\n%s\n' % (name, BINDINGS[name]) for name in plugins))
+    (directory / "node.toml").write_text("".join('[[plugin]]\nname = "%s"\n%s\n' % (name, BINDINGS.get(name, "")) for name in plugins))
     return ["--config", str(directory / "node.toml")]
 
 

@@ -13,8 +13,6 @@
 -- * The stored value differs from the client's, so a transaction must compare `mod_revision` instead of the value. Do not
 --   use this for Kubernetes, where it turns each update without changes into a write.
 
-declare { priority = 3000 } -- after other plugins, so that their writes are stamped too
-
 local function begins_like_object(value)
   return value:find("{", 1, true) and not value:sub(1, 1000):find("^[%s\xef\xbb\xbf]*[^%s\xef\xbb\xbf{]")
 end

@@ -183,7 +183,7 @@ import Testing
         let loop = try fixture.loop(hook: "authz", body: "return false, a.key", binding: "mode = \"warn\"")
         var warning: String? { loop.set.plugins[0].shared.recentWarning(now: fixture.environment.clock.monotonic()) }
         #expect(warning == nil)
-        for key in ["/a", "/b"] { _ = loop.authorize(put(key), alice) }
+        for key in ["/a", "/b"] { _ = PolicyRun(put(key), alice, through: loop) }
         fixture.clock.advance(3600)
         #expect(warning == "/b")
         fixture.clock.advance(1)

@@ -95,7 +95,7 @@ import Testing
         let (set, _) = try edited()
         let chain = HookChain(set)
         let wordy = PluginIdentity(user: String(repeating: "u", count: 5000))
-        for number in 100..<150 { _ = chain.validate(put("/\(number)"), wordy) }
+        for number in 100..<150 { _ = PolicyRun(put("/\(number)"), wordy, through: chain) }
         let differences = set.plugins[1].differences
         #expect(differences.json.hasPrefix(#"{"counts":{"admit_validate":50}"#))
         #expect(differences.recent.map { $0.request[2].value } == (130..<150).map { "/\($0)" })

@@ -111,7 +111,7 @@ import Testing
     private static func merged(_ base: String, _ changes: String, _ packages: [String] = []) throws -> String {
         try BindingText.merge(
             BindingText.tables(base, file: "base"), changes: BindingText.tables(changes, file: "new"),
-            packages: packages.map { ($0, 1000) })
+            packages: packages)
     }
 
     @Test func aPushKeepsTheBindingsOfOthersAsTheyWere() throws {
@@ -143,7 +143,6 @@ import Testing
 
                 [[plugin]]
                 name = "d"
-                order = 1010
 
                 """)
     }

@@ -72,7 +72,7 @@ func configurationHarnesses() throws -> [Harness] {
         },
         Harness("bindings", texts: [binding]) { text in
             let tables = try BindingText.tables(text, file: "file")
-            _ = BindingText.merge(tables, changes: tables, packages: [("p", 1)])
+            _ = BindingText.merge(tables, changes: tables, packages: ["p"])
             _ = try PluginBinding.parse(
                 (TOMLDocument.parse(text: text, file: "file")["plugin"]?.array ?? []).compactMap(\.table))
         },

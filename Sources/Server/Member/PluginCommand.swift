@@ -44,7 +44,7 @@ struct PluginNewCommand: ParsableCommand {
             Created \(path): \(package.files.map(\.path).joined(separator: ", "))
 
             Next steps:
-              1. Write your rule in init.lua, and its prefixes in plugin.toml.
+              1. Write your policy in init.lua, and its prefixes in plugin.toml.
               2. moonctl plugin test \(path)
               3. moonctl plugin apply \(path) -m "why"
 
@@ -67,7 +67,7 @@ struct PluginTestCommand: ParsableCommand {
     @Option(help: ArgumentHelp("Run only the tests whose name or file contains this text.", valueName: "text"))
     var filter: String?
 
-    @Flag(help: "Show which lines of the plugin the tests have not run.")
+    @Flag(help: "Show which lines of the plugin the tests have not run, not even in part.")
     var coverage = false
 
     @OptionGroup var plugins: PluginDirectories

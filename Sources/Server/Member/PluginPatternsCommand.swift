@@ -14,6 +14,9 @@ struct PluginPatternsCommand: ParsableCommand {
         abstract: "Show which request patterns of real clients a policy breaks.",
         usage: "\(Program.typedName) plugin patterns [<options>] <directory or file> [<settings> ...]",
         discussion: """
+            Bindings in the modes warn and audit are checked as if they were enforced. authn, audit, on_event, timers \
+            and jobs do not run. Locks and Patroni's leader key keep the values of their clients.
+
             The exit status is 2 if a pattern breaks that --except does not name. The patterns are \
             \(ClientPattern.all.map(\.name).joined(separator: ", ")).
             """)

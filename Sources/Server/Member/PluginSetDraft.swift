@@ -59,10 +59,8 @@ struct PluginSetDraft {
     /// Replaces the packages of the same names, except in shadows that have their own version. A plugin without a
     /// binding gets the simplest one.
     mutating func add(_ packages: [(package: PluginPackage, manifest: PluginManifest)]) throws(Problem) {
-        let priorities = packages.filter { !$0.manifest.isLibrary }.map {
-            (name: $0.package.name, priority: $0.manifest.priority)
-        }
-        tables = try Self.parse(BindingText.merge(tables, changes: [], packages: priorities))
+        let names = packages.filter { !$0.manifest.isLibrary }.map(\.package.name)
+        tables = try Self.parse(BindingText.merge(tables, changes: [], packages: names))
         for (package, manifest) in packages { put(package, manifest, shadow: "") }
     }
 

@@ -63,8 +63,6 @@ RECIPE_OPTIONS = {
 
 def intended(policy):
     """The patterns that the page says this policy breaks."""
-    if policy == "Quiet hours":  # Its file says that it rejects leases at any hour.
-        return WITH_LEASE
     for names, patterns in re.findall(r"^\| ([^|]+) \| ([^|]+) \| [^|]+ \|$", PAGE.partition("## Bundled plugins")[2], re.M):
         if policy in names.replace("`", "").split(", "):
             return set().union(*(GROUPS.get(item, {item.strip("`")}) for item in patterns.split(", ")))

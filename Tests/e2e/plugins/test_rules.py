@@ -122,6 +122,16 @@ def test_the_first_policy_keeps_its_keys_from_leases_and_scripts(start):
     assert client.get(b"/prod/color").value == b"blue"
 
 
+def test_a_lease_is_shared_with_keys_that_no_rule_judges(start):
+    client = start(echo=ECHO)
+    lease = client.grant(600, ID=7).ID
+    client.put(b"/k/a", b"1", lease=lease)
+    client.put(b"/echo", lease=lease)
+    assert client.txn(success=[put_op(b"/other", lease=lease)]).succeeded
+    assert reason(client.put, b"/k/b", b"2", lease=lease) == "/k/b nil 2@7 client"
+    assert failure(client.put, b"/other", lease=8)[0] == "NOT_FOUND"
+
+
 def test_counts_and_ranges_include_the_request(start):
     client = start(sums="""rule.validate("/ask", function()
       local keys, stats = {}, kv.stats("/n/")
@@ -145,6 +155,29 @@ def test_a_rule_edits_values_and_adds_writes_that_later_rules_see(start):
     assert reason(client.put, b"/services/bad", b"{}").startswith("plugin ")
     eventually(lambda: client.get(b"/services/web") is None)
     assert client.get(b"/owners/services/web") is None
+
+
+@pytest.mark.parametrize("prefix", ["/docs/", ""])
+def test_a_rule_that_only_edits_runs_after_the_plugins_that_write_its_keys(start, prefix):
+    client = start(a='rule.mutate("%s", function(c) c.new.value = c.new.value .. " stamped" end)' % prefix,
+                   b='declare { writes = { "/docs/" } } rule.mutate("/in/", function() kv.put("/docs/x", "raw") end)')
+    client.put(b"/in/x")
+    assert client.get(b"/docs/x").value == b"raw stamped"
+
+
+def test_a_total_is_written_once_however_many_keys_change(start):
+    client = start(total="""declare { writes = { "/total" } }
+    rule.mutate("/k/", function(c)
+      local total = kv.get("/total")
+      if c.key == "/k/reset" then kv.delete{ prefix = "/total" } end
+      kv.put("/total", (total and tonumber(total.value) or 0) + (c.new and 1 or 0) - (c.old and 1 or 0))
+    end)""")
+    for batch in range(15):
+        client.txn(success=[put_op(b"/k/%d-%d" % (batch, number)) for number in range(100)])
+    assert (client.get(b"/total").value, client.get(b"/total").version) == (b"1500", 15)
+    client.txn(success=[put_op(b"/k/a"), put_op(b"/k/reset")])
+    assert (client.get(b"/total").value, client.get(b"/total").version) == (b"1502", 1)
+    assert delete_prefix(client, b"/k/").deleted == 1502 and client.get(b"/total").value == b"0"
 
 
 @pytest.mark.parametrize("kind, statement, error", [

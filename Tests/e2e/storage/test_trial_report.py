@@ -144,6 +144,20 @@ def test_the_packs_accept_their_programs_and_report_malformed_values_without_sho
         assert all(found[side][figure] > 0 for side in ("etcd", "moonraft") for figure in ("database_bytes", "memory_bytes"))
 
 
+def test_a_rule_is_judged_unless_it_asks_for_the_author(source, tmp_path):
+    plugins = Plugins(tmp_path)
+    (plugins.folder / "fixed.lua").write_text("""rule.validate("/fixed/", function(change) return not change.old, "it is fixed" end)
+        rule.validate("/own/", function(change) return change.author.user == "ann", "it is Ann's" end)""")
+    with copy_of(source, tmp_path, ["--config", str(plugins.bind('[[plugin]]\nname = "fixed"\n'))]) as member:
+        judged(member, source)
+        for key in b"/fixed/once", b"/fixed/twice", b"/fixed/twice", b"/fixed/gone", b"/own/a":
+            source.put(key, b"v")
+        source.delete(b"/fixed/gone")
+        found = judged(member, source)
+        assert examples(found, "rejected") == {"fixed": ["/fixed/gone", "/fixed/twice"]}
+        assert examples(found, "not_judged") == {"fixed": ["/own/a"]}
+
+
 def test_a_slow_policy_does_not_hold_up_the_copy_and_what_it_misses_is_counted(source, tmp_path):
     plugins = Plugins(tmp_path)
     plugins.write("slow", ["admit_validate"], "return { admit_validate = function() while true do end end }")

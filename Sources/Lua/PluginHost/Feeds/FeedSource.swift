@@ -133,26 +133,13 @@ final class FeedSource {
                 return false
             }
             batch.bytes += event.record.count
-            batch.events.append(hookEvent(changes, sub))
+            guard let hook = try? HookEvent(changes, sub, time: timeSince1970().inSeconds, source: source) else {
+                fatal("event \(changes.revision).\(sub) cannot be decoded")
+            }
+            batch.events.append(hook)
         }
         batch.next = FeedPosition(revision: changes.revision + 1)
         return true
-    }
-
-    private func hookEvent(_ changes: EventBatch, _ sub: Int) -> HookEvent {
-        let event = changes.events[sub]
-        var hook = HookEvent(
-            type: event.isDelete ? "delete" : "put", id: "\(changes.revision).\(sub)", revision: changes.revision,
-            sub: Int64(sub), time: timeSince1970().inSeconds, source: source)
-        hook.author = changes.author(of: sub)
-        hook.reason = (hook.author == nil ? changes.reason : .plugin).pluginName
-        changes.with(event.record) { record in
-            guard let view = try? KeyValueView(record) else { fatal("event \(hook.id) cannot be decoded") }
-            hook.keyValue = PluginKeyValue(
-                key: view.key.array, value: view.value.array, createRevision: view.createRevision,
-                modRevision: view.modRevision, version: view.version, lease: view.lease)
-        }
-        return hook
     }
 
     /// A notice about events that a feed will not get, because they were compacted or damaged, or its hook fails on them.

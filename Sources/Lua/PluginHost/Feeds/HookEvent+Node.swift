@@ -56,17 +56,3 @@ extension HookEvent {
         fields = [("dropped", .integer(Int64(clamping: dropped)))]
     }
 }
-
-extension EventReason {
-    /// The name that scripts see. For events from history, the reason is unknown.
-    var pluginName: String {
-        switch self {
-        case .client: "client"
-        case .transaction: "txn"
-        case .leaseExpired: "lease_expired"
-        case .leaseRevoked: "lease_revoked"
-        case .plugin: "plugin"
-        case .unknown: "unknown"
-        }
-    }
-}

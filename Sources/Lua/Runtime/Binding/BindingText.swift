@@ -44,24 +44,11 @@ package enum BindingText {
     /// - Parameters:
     ///   - base: the bindings of the set on which the new one builds.
     ///   - changes: tables that replace those with the same id, or are added.
-    ///   - packages: names of the new packages with the priorities in their manifests. A package without a table gets a
-    ///     minimal one. It comes after the others if one of them may have the same order.
-    package static func merge(
-        _ base: [Table], changes: [Table], packages: [(name: String, priority: Int)]
-    ) -> String {
+    ///   - packages: names of the new packages. One without a table gets a minimal one.
+    package static func merge(_ base: [Table], changes: [Table], packages: [String]) -> String {
         var merged = base.map { old in changes.first { $0.binding.id == old.binding.id } ?? old }
         merged += changes.filter { change in !base.contains { $0.binding.id == change.binding.id } }
-        var texts = merged.map(\.text)
-        var orders = merged.map { table in
-            table.binding.order ?? packages.first { $0.name == table.binding.name }?.priority
-                ?? PluginManifest.defaultPriority
-        }
-        for package in packages where !merged.contains(where: { $0.binding.name == package.name }) {
-            let isTaken = orders.contains(package.priority)
-            let order = isTaken ? (orders.max() ?? 0) + 10 : package.priority
-            orders.append(order)
-            texts.append("[[plugin]]\nname = \"\(package.name)\"\n" + (isTaken ? "order = \(order)\n" : ""))
-        }
-        return texts.joined(separator: "\n")
+        let unbound = packages.filter { name in !merged.contains { $0.binding.name == name } }
+        return (merged.map(\.text) + unbound.map { "[[plugin]]\nname = \"\($0)\"\n" }).joined(separator: "\n")
     }
 }

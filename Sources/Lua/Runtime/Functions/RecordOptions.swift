@@ -60,7 +60,7 @@ struct RecordOptions {
     }
 
     private static func rule(_ value: LuaValue) throws(HostError) -> AuditLevels.Rule {
-        guard let pairs = value.pairs, let level = value["level"] else { throw HostError("a rule needs a level") }
+        guard let pairs = value.pairs, let level = value["level"] else { throw HostError("an entry needs a level") }
         var rule = AuditLevels.Rule(try Self.level(level))
         for pair in pairs {
             switch pair.key.string {
@@ -78,7 +78,7 @@ struct RecordOptions {
             case "denied":
                 guard let denied = pair.value.boolean else { throw HostError("denied must be true or false") }
                 rule.isDenied = denied
-            default: throw HostError("unknown field \(pair.key.described) in the rule")
+            default: throw HostError("unknown field \(pair.key.described) in the entry")
             }
         }
         return rule

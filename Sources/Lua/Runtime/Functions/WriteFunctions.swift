@@ -68,16 +68,26 @@ enum WriteFunctions {
 
     private static func append(_ op: PluginOp, to scope: HookScope) throws(HostError) {
         let earlier = scope.request.added
+        let replaced = scope.rules.change == nil ? nil : earlierPut(replacedBy: op, in: &scope.notes)
         let limit = PluginWriteSet.maxWrites + (scope.state.reads?.extraLimit ?? 0)
-        guard earlier.count + scope.notes.added.count < limit else {
+        guard replaced != nil || earlier.count + scope.notes.added.count < limit else {
             throw scope.refuse(size: "it adds more than \(limit) writes to one request")
         }
         if scope.notes.added.isEmpty { scope.addedBytes = earlier.reduce(0) { $0 + $1.bytes } }
-        guard scope.addedBytes + op.bytes <= maxBytes else {
+        let bytes = scope.addedBytes + op.bytes - (replaced.map { scope.notes.added[$0].bytes } ?? 0)
+        guard bytes <= maxBytes else {
             throw scope.refuse(size: "it adds more than \(maxBytes >> 20) MiB to one request")
         }
-        scope.addedBytes += op.bytes
-        scope.notes.added.append(op)
+        scope.addedBytes = bytes
+        if let replaced { scope.notes.added[replaced] = op } else { scope.notes.added.append(op) }
+    }
+
+    /// A rule that keeps a total puts the same key for each change of a request, and only its last put counts.
+    private static func earlierPut(replacedBy op: PluginOp, in notes: inout HookNotes) -> Int? {
+        guard op.kind == .put else { return nil }
+        notes.addedIndex.update(notes.added)
+        let last = notes.addedIndex.positions(of: op.key).last { notes.added[$0].interval.contains(op.key) }
+        return last.flatMap { notes.added[$0].kind == .put ? $0 : nil }
     }
 
     private static func value(_ call: HostCall, _ index: Int) throws(HostError) -> [UInt8] {

@@ -96,17 +96,20 @@ package struct MutationOrder {
 }
 
 extension LoadedPlugin {
-    /// The prefixes whose changes make its hook add writes, as far as its manifest and binding name them.
+    /// The prefixes whose changes make its hook add writes, or whose values its rules edit, as far as it names them.
     private var followedPrefixes: [[UInt8]] {
-        guard hooks.contains(.admitMutate), !writes.isEmpty else { return [] }
+        guard hooks.contains(.admitMutate) else { return [] }
         guard derived.isEmpty else { return derived.flatMap(\.sources) }
-        guard manifest.ruleHooks.contains(.admitMutate) else { return prefixes }
-        return (rules ?? []).filter { $0.kind == .mutate }.flatMap(\.prefixes).filter { !$0.isEmpty }
+        guard manifest.ruleHooks.contains(.admitMutate) else { return writes.isEmpty ? [] : prefixes }
+        return (rules ?? []).filter { $0.kind == .mutate }.flatMap(\.prefixes).filter { !$0.isEmpty || writes.isEmpty }
     }
 
     /// A prefix in which its hook may write keys that the other plugin follows.
     fileprivate func prefix(followedBy other: LoadedPlugin) -> [UInt8]? {
-        hooks.contains(.admitMutate) ? KeyMatch.firstPrefix(of: writes, overlapping: other.followedPrefixes) : nil
+        guard hooks.contains(.admitMutate) else { return nil }
+        // A plugin that only edits has no reason to wait for derived keys, because it cannot edit them.
+        let written = other.writes.isEmpty ? writes.filter { !derived.map(\.prefix).contains($0) } : writes
+        return KeyMatch.firstPrefix(of: written, overlapping: other.followedPrefixes)
     }
 
     /// Whether its hook is there to change requests, and sees those for the sources of the other plugin.

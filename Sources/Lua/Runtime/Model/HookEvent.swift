@@ -1,3 +1,7 @@
+import MoonraftBase
+import MoonraftKVCodec
+import MoonraftMVCC
+
 /// An event as `on_event` gets it (docs/plugins/reference/sinks.md#events).
 package struct HookEvent: Sendable {
     /// `put`, `delete`, `compact`, `lease_grant` …
@@ -25,6 +29,22 @@ package struct HookEvent: Sendable {
         self.sub = sub
         self.time = time
         self.source = source
+    }
+
+    /// The change at a position of a revision.
+    package init(_ changes: EventBatch, _ sub: Int, time: Double, source: String) throws {
+        let event = changes.events[sub]
+        self.init(
+            type: event.isDelete ? "delete" : "put", id: "\(changes.revision).\(sub)", revision: changes.revision,
+            sub: Int64(sub), time: time, source: source)
+        author = changes.author(of: sub)
+        reason = (author == nil ? changes.reason : .plugin).pluginName
+        keyValue = try changes.with(event.record) { record in
+            let view = try KeyValueView(record)
+            return PluginKeyValue(
+                key: view.key.array, value: view.value.array, createRevision: view.createRevision,
+                modRevision: view.modRevision, version: view.version, lease: view.lease)
+        }
     }
 
     /// Of a put or a delete.
@@ -58,5 +78,19 @@ package struct HookEvent: Sendable {
         if let author { pairs.append(("author", .text(author))) }
         if !fields.isEmpty { pairs.append(("fields", .table(fields))) }
         return .table(pairs)
+    }
+}
+
+extension EventReason {
+    /// The name that scripts see. For events from history, the reason is unknown.
+    package var pluginName: String {
+        switch self {
+        case .client: "client"
+        case .transaction: "txn"
+        case .leaseExpired: "lease_expired"
+        case .leaseRevoked: "lease_revoked"
+        case .plugin: "plugin"
+        case .unknown: "unknown"
+        }
     }
 }

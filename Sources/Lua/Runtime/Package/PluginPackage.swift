@@ -165,7 +165,12 @@ package final class PluginPackage: Sendable {
     }
 
     /// The name of a file in Lua's error messages: the package and the path.
-    package func chunk(_ file: File) -> String { isOneFile ? "@\(file.path)" : "@\(name)/\(file.path)" }
+    package func chunk(_ file: File) -> String { isOneFile ? "@\(shownPath(file))" : "@\(name)/\(file.path)" }
+
+    /// The tests of a single file lie beside it.
+    package func shownPath(_ file: File) -> String {
+        isOneFile ? String(file.path.trimmingPrefix("tests/")) : file.path
+    }
 
     private struct Reader {
         let root: String

@@ -1,6 +1,7 @@
 // What real clients send. `make docs` writes this table into docs/plugins/client-patterns.md.
 //
 // Each row names the source files that it is taken from. Reads that cannot change the outcome are left out.
+// Every pattern also requires that a key keeps the lease that its client has given it, and gets none otherwise.
 
 extension ClientPattern {
     private static let goClient = "etcd's Go client 3.7.1"

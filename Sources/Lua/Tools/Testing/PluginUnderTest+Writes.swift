@@ -19,7 +19,7 @@ extension PluginUnderTest {
         else {
             throw HostError("a lease_grant needs ttl, and an unused id in lease")
         }
-        return .table(execute(request, identity).fields)
+        return .table(try execute(request, identity).fields)
     }
 
     /// Splits `ID/NAME`. A plain name belongs to the plugin under test.
@@ -34,7 +34,7 @@ extension PluginUnderTest {
         let (plugin, name) = try resolve(name)
         let script = ScriptCall(procedure: "\(plugin.id)/\(name)", arguments: arguments)
         guard set.has(script) else { throw HostError("the manifest declares no procedure \(name)") }
-        let (fields, run) = execute(script.request, try TestValues.identity(identity), script)
+        let (fields, run) = try execute(script.request, TestValues.identity(identity), script)
         return .table(fields + (run?.result.map { [("result", .string($0))] } ?? []))
     }
 
@@ -53,7 +53,7 @@ extension PluginUnderTest {
         while state.steps <= ScriptCall.maxSteps {
             let script = ScriptCall(step: name, of: plugin.id, state, missed: misses.first)
             guard set.has(script) else { throw HostError("the manifest declares no \(hook.name) \(name)") }
-            let (fields, run) = execute(script.request, script.timerIdentity, script)
+            let (fields, run) = try execute(script.request, script.timerIdentity, script)
             findings += (run?.findings ?? []).map { .table([("key", .string($0.key)), ("text", .text($0.text))]) }
             if run?.result == nil { _ = misses.popFirst() }
             guard let cursor = run?.result ?? (run != nil && !misses.isEmpty ? [] : nil) else {
@@ -70,11 +70,11 @@ extension PluginUnderTest {
     /// Ends the leases whose time is up. Returns a decision for each one, with `lease` and `missed`.
     ///
     /// - Parameter areMissed: whether they end without the plugin.
-    func expireLeases(areMissed: Bool) -> LuaValue {
+    func expireLeases(areMissed: Bool) throws(HostError) -> LuaValue {
         let ids = set.plugins.map(\.id)
         return .array(
-            store.expiredLeases.map { lease in
-                let (fields, run) = areMissed ? ([], nil) : execute(.expiry(of: lease), .member)
+            try store.expiredLeases.map { lease throws(HostError) in
+                let (fields, run) = areMissed ? ([], nil) : try execute(.expiry(of: lease), .member)
                 // The store does not have the lease any more if the plugin's writes were applied.
                 if run == nil { store.expire(lease, missedBy: ids) }
                 return .table(fields + [("lease", .integer(lease)), ("missed", .boolean(run == nil))])
@@ -85,12 +85,13 @@ extension PluginUnderTest {
     ///
     /// - Returns: the fields of the decision, and the run if the request has succeeded.
     private func execute(_ original: PluginRequest, _ identity: PluginIdentity, _ script: ScriptCall? = nil)
-        -> (fields: Fields, run: PolicyRun?)
+        throws(HostError) -> (fields: Fields, run: PolicyRun?)
     {
         let execution = store.execute(original.withPaths, identity, script: script, through: loop)
         if let own = loop.records.last(where: { $0.pluginID == set.plugins[0].id }) {
             note(own.hook, loop.lastStatistics(0))
         }
+        try observe(execution.applied)
         let fields = Self.fields(of: execution.decision, execution.run.decidingRecord, execution.run.request)
         return (fields, execution.decision.isAllowed ? execution.run : nil)
     }

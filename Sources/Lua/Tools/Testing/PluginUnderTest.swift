@@ -1,6 +1,7 @@
 import MoonraftLogging
 import MoonraftPluginRuntime
 import MoonraftPluginSinks
+import MoonraftStateMachine
 import MoonraftTOML
 import Synchronization
 
@@ -304,11 +305,22 @@ final class PluginUnderTest {
         guard let items = batch.items else { throw HostError("on_event takes an array of events") }
         var events: [HookEvent] = []
         for (i, item) in items.enumerated() { events.append(try TestValues.event(item, number: i, now: clock.now)) }
-        let outcome = self.events.deliver(events, to: 0)
-        note(.onEvent, self.events.lastStatistics(0))
+        return Self.result(problem(delivering: events))
+    }
+
+    /// Calls `rule.observe` for what a request has changed. An error of a rule fails the test.
+    func observe(_ applied: ApplyResult?) throws(HostError) {
+        guard set.plugins[0].manifest.ruleHooks.contains(.onEvent), let changes = applied?.events else { return }
+        let batch = changes.events.indices.compactMap { try? HookEvent(changes, $0, time: clock.now, source: "c1/1") }
+        if let problem = problem(delivering: batch) { throw HostError("rule.observe: \(problem)") }
+    }
+
+    private func problem(delivering batch: [HookEvent]) -> String? {
+        let outcome = events.deliver(batch, to: 0)
+        note(.onEvent, events.lastStatistics(0))
         switch outcome {
-        case .taken: return Self.result(nil)
-        case .rejected(let problem), .failed(let problem): return Self.result(problem)
+        case .taken: return nil
+        case .rejected(let problem), .failed(let problem): return problem
         }
     }
 

@@ -44,7 +44,7 @@ final class TestDriver {
     /// - Parameter filter: only the tests run whose name or file contains it.
     func run(_ file: PluginPackage.File, filter: String? = nil) -> [PluginTestReport.Case] {
         func failed(_ message: String) -> [PluginTestReport.Case] {
-            [PluginTestReport.Case(file: file.path, name: "(the file itself)", failure: message)]
+            [PluginTestReport.Case(file: package.shownPath(file), name: "(the file itself)", failure: message)]
         }
         let functions = HostFunctionTable.makeForTests()
         defer { functions.deallocate() }
@@ -81,7 +81,8 @@ final class TestDriver {
             let failure = status == MOONRAFT_OK.int32 ? nil : text
             cases.append(
                 PluginTestReport.Case(
-                    file: file.path, name: name, failure: failure, output: takeOutput(hasFailed: failure != nil)))
+                    file: package.shownPath(file), name: name, failure: failure,
+                    output: takeOutput(hasFailed: failure != nil)))
             for plugin in plugins { maxima.merge(plugin.maxima, uniquingKeysWith: +) }
             plugins.removeAll()
             if status == MOONRAFT_INSTRUCTIONS.int32 || status == MOONRAFT_TIME.int32 || status == MOONRAFT_MEMORY.int32

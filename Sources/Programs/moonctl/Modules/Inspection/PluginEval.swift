@@ -9,7 +9,8 @@ struct PluginEval: ClientCommand {
         commandName: "eval", abstract: "Runs a few lines of Lua against the cluster's keys, without writing.",
         discussion: """
             The code runs in the sandbox of plugins, and can read keys with kv.*. Only administrators may use this command, \
-            and the audit record has the code.
+            and the audit record has the code. The code may have 8 KiB, and gets the largest budget of a hook and 64 MiB of \
+            memory. lease.get is not available. The output is truncated at 1 MiB.
 
             EXAMPLES:
               # What does a hook get when it reads this key?
