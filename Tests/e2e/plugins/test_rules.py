@@ -165,6 +165,16 @@ def test_a_rule_that_only_edits_runs_after_the_plugins_that_write_its_keys(start
     assert client.get(b"/docs/x").value == b"raw stamped"
 
 
+def test_a_rule_may_encode_the_document_that_it_has_edited(start):
+    client = start(edit="""rule.mutate("/k", function(c)
+      c.new.json.a = 1
+      c.new.value = json.encode(c.new.json)
+      c.new.json.b = c.new.json.a + 1
+    end)""")
+    client.put(b"/k", b"{}")
+    assert json.loads(client.get(b"/k").value) == {"a": 1, "b": 2}
+
+
 def test_a_total_is_written_once_however_many_keys_change(start):
     client = start(total="""declare { writes = { "/total" } }
     rule.mutate("/k/", function(c)
@@ -184,6 +194,7 @@ def test_a_total_is_written_once_however_many_keys_change(start):
     ("validate", 'c.new.value = "x"', "only rule.mutate may edit a value"),
     ("mutate", "c.new.lease = 5", "a rule cannot change a lease"),
     ("mutate", 'c.new.json.a = 1; c.new.value = "2"', "edit either value or json"),
+    ("mutate", "c.new.value = nil", "a rule cannot turn a put into a delete"),
     ("mutate", "c.new = nil", "a rule cannot replace change.new"),
     ("mutate", "return c.new.valeu", "change.new has no field 'valeu'"),
 ])

@@ -6,7 +6,7 @@ enum RuleFunctions {
     enum Part: Int64 { case existence, value, lease, cause }
 
     /// The lease of a key with a lifetime. The member chooses the real one after the last rule.
-    private static let leaseOfLifetime: Int64 = -1
+    fileprivate static let leaseOfLifetime: Int64 = -1
 
     static func register(_ kind: Rule.Kind, _ call: HostCall, _ context: VMContext) throws(HostError) {
         let plugin = context.plugin
@@ -38,7 +38,7 @@ enum RuleFunctions {
             throw HostError("a change is only valid during the call that received it")
         }
         let side = call.any(0) == .boolean(true) ? shown.new : shown.old
-        let put = scope.request.ops[shown.change.position]
+        var put: PluginOp { scope.request.ops[shown.change.position] }
         if shown.new != .missing, part == .existence || part == .cause { scope.rules.change?.hasShownContext = true }
         try ReadFunctions.carryOut(call, context) { () throws(TrackedStore.Failure) in
             switch part {
@@ -71,18 +71,17 @@ enum RuleFunctions {
         let scope = context.scope
         guard let position = scope.rules.change?.change.position else { throw HostError("there is no change") }
         let value = try call.array(0, "change.new.value")
-        if RequestFunctions.isDerivedByOther(scope.request.ops[position], context) { return }
-        try context.checkForSecrets(PluginOp(kind: .put, key: scope.request.ops[position].key, value: value))
+        let put = scope.request.ops[position]
+        scope.rules.change?.isKnownToLua = false
+        if (value == put.value && !put.ignoreValue) || RequestFunctions.isDerivedByOther(put, context) { return }
+        try context.checkForSecrets(PluginOp(kind: .put, key: put.key, value: value))
         scope.request.ops[position].value = value
         scope.request.ops[position].ignoreValue = false
         if scope.notes.hasSeenSecret { scope.request.ops[position].isSecret = true }
         scope.isChanged = true
         scope.updateOp(position)
-        scope.rules.change?.isKnownToLua = false
         scope.rules.requestWrites?.replace(scope.request.ops[position], distance: scope.request.ops.count - position)
     }
-
-    fileprivate static func lease(given put: PluginOp) -> Int64 { put.ttl != 0 ? leaseOfLifetime : put.lease }
 }
 
 extension HookScope {
@@ -108,7 +107,7 @@ extension HookScope {
     func lease(of side: ShownChange.Side, for plugin: LoadedPlugin) throws(TrackedStore.Failure) -> Int64 {
         guard let position = rules.change?.change.position, side != .missing else { return 0 }
         if side == .written, !request.ops[position].ignoreLease {
-            return RuleFunctions.lease(given: request.ops[position])
+            return request.ops[position].ttl != 0 ? RuleFunctions.leaseOfLifetime : request.ops[position].lease
         }
         let pair = try storedPair(for: plugin)
         if pair?.isPending == true { throw .needsAppliedState }

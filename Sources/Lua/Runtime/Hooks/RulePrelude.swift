@@ -5,32 +5,59 @@ enum RulePrelude {
         local read, edit = host.read, host.edit
         -- The change that the running rule has, and its two sides. The rules of a plugin share them.
         local change, old, new
-        -- What `new` was before the rule could assign to it.
-        local given_value, given_lease, parsed_value
+        -- The parts of the sides that have been used.
+        local old_value, old_json, new_value, new_json
+        -- Whether the running rule may edit `new`, and whether it has assigned a value.
+        local may_edit, is_assigned
 
         local function outdated() error("a change is only valid during the call that received it", 3) end
         local function unknown(owner, name) error(("%s has no field '%s'"):format(owner, tostring(name)), 3) end
         local function parsed(value) return value and (json.decode(value)) end
 
-        local Side = {}
-        function Side:__index(name)
-          local is_new = self == new
-          if not is_new and self ~= old then outdated() end
-          local found
-          if name == "value" then
-            found = read(is_new, \(RuleFunctions.Part.value.rawValue))
-            if is_new then given_value = found end
-          elseif name == "lease" then
-            found = read(is_new, \(RuleFunctions.Part.lease.rawValue))
-            if is_new then given_lease = found end
-          elseif name == "json" then
-            found = parsed(self.value)
-            if is_new then parsed_value = self.value end
+        local function same(a, b)
+          if type(a) ~= "table" or type(b) ~= "table" then return a == b end
+          for key, item in next, a do if item ~= b[key] and not same(item, b[key]) then return false end end
+          for key in next, b do if a[key] == nil then return false end end
+          return true
+        end
+
+        local function is_json_edited() return new_json ~= nil and not same(new_json, parsed(new.value)) end
+
+        local Old = {}
+        function Old:__index(name)
+          if self ~= old then outdated() end
+          if name == "lease" then return read(false, \(RuleFunctions.Part.lease.rawValue)) end
+          old_value = old_value or read(false, \(RuleFunctions.Part.value.rawValue))
+          if name == "value" then return old_value end
+          if name ~= "json" then unknown("change.old", name) end
+          if old_json == nil then old_json = parsed(old_value) end
+          return old_json
+        end
+        function Old:__newindex() error("a rule cannot change change.old", 2) end
+
+        local New = {}
+        function New:__index(name)
+          if self ~= new then outdated() end
+          if name == "lease" then return read(true, \(RuleFunctions.Part.lease.rawValue)) end
+          new_value = new_value or read(true, \(RuleFunctions.Part.value.rawValue))
+          if name == "value" then return new_value end
+          if name ~= "json" then unknown("change.new", name) end
+          if new_json == nil then new_json = parsed(new_value) end
+          return new_json
+        end
+        function New:__newindex(name, part)
+          if self ~= new then outdated() end
+          if name == "lease" then error("a rule cannot change a lease", 2) end
+          if name ~= "value" and name ~= "json" then unknown("change.new", name) end
+          if not may_edit then error("only rule.mutate may edit a value", 2) end
+          if part == nil then error("a rule cannot turn a put into a delete", 2) end
+          if name == "json" then
+            new_json = part
+          elseif is_json_edited() and not same(new_json, parsed(part)) then
+            error("edit either value or json", 2)
           else
-            unknown(is_new and "change.new" or "change.old", name)
+            new_value, new_json, is_assigned = part, nil, true
           end
-          rawset(self, name, found)
-          return found
         end
 
         local Change = {}
@@ -39,15 +66,8 @@ enum RulePrelude {
           if name ~= "old" and name ~= "cause" then unknown("change", name) end
           if self ~= change then outdated() end
           if name == "cause" then return read(false, \(RuleFunctions.Part.cause.rawValue)) end
-          if old == nil then old = read(false, \(RuleFunctions.Part.existence.rawValue)) and setmetatable({}, Side) end
+          if old == nil then old = read(false, \(RuleFunctions.Part.existence.rawValue)) and setmetatable({}, Old) end
           return old or nil
-        end
-
-        local function same(a, b)
-          if type(a) ~= "table" or type(b) ~= "table" then return a == b end
-          for key, item in next, a do if item ~= b[key] and not same(item, b[key]) then return false end end
-          for key in next, b do if a[key] == nil then return false end end
-          return true
         end
 
         -- Whether parsing has rounded a number, which encoding would then change.
@@ -57,39 +77,30 @@ enum RulePrelude {
           return false
         end
 
-        -- The text of `new.json`, if the rule has edited that.
-        local function edited_json(document)
-          local before = parsed(parsed_value or new.value)
-          if same(document, before) then return nil end
-          if is_rounded(before) then error("the value has a number beyond 64 bits; edit it with json.set", 0) end
-          return json.encode(document)
-        end
-
         -- Hands an edited value to the host, and passes on what the rule has returned.
-        local function finish(may_edit, ...)
-          if rawget(change, "new") ~= new then error("a rule cannot replace change.new", 0) end
-          if not new then return ... end
-          if rawget(new, "lease") ~= given_lease then error("a rule cannot change a lease", 0) end
-          local document = rawget(new, "json")
-          local text = may_edit and document ~= nil and edited_json(document)
-          if rawget(new, "value") ~= given_value then
-            if not may_edit then error("only rule.mutate may edit a value", 0) end
-            if text and parsed_value ~= rawget(new, "value") then error("edit either value or json", 0) end
-            edit(text or rawget(new, "value"))
-          elseif text then
-            edit(text)
+        local function finish(...)
+          if change.new ~= new then error("a rule cannot replace change.new", 0) end
+          if not may_edit then return ... end
+          if is_json_edited() then
+            if is_rounded(parsed(new.value)) then
+              error("the value has a number beyond 64 bits; edit it with json.set", 0)
+            end
+            edit(json.encode(new_json))
+          elseif is_assigned then
+            edit(new_value)
           end
           return ...
         end
 
-        local function in_request(fn, may_edit)
+        local function in_request(fn, edits)
           return function(key, is_put, author)
             if key then
-              old, given_value, given_lease, parsed_value = nil, nil, nil, nil
-              new = is_put and setmetatable({}, Side) or nil
+              old, old_value, old_json, new_value, new_json, is_assigned = nil
+              new = is_put and setmetatable({}, New) or nil
               change = setmetatable({ key = key, new = new, author = author }, Change)
             end
-            return finish(may_edit, fn(change))
+            may_edit = edits
+            return finish(fn(change))
           end
         end
 

@@ -109,7 +109,7 @@ struct RuleRun {
             ? .plugin : scope.request.endsLease || scope.request.isForced ? .lease : .client
         scope.rules.change = ShownChange(change: change, new: isPut ? .written : .missing, cause: cause)
         let result = try askRules(about: change.key)
-        guard case .accepted = result, hook == .admitValidate, try scope.lease(of: .written, for: plugin) != 0, isPut
+        guard case .accepted = result, hook == .admitValidate, isPut, try scope.lease(of: .written, for: plugin) != 0
         else { return result }
 
         // An expiry cannot be rejected, so this is the time to ask about it.

@@ -28,6 +28,10 @@ struct ChangeFinder {
     /// - Parameter intervals: must not overlap.
     func changes(in intervals: [KeyInterval]) throws(TrackedStore.Failure) -> [KeyChange] {
         let ops = request.ops
+        if request.rpc == .put, ops.count == 1, !ops[0].ignoreValue, !ops[0].ignoreLease {
+            let key = ops[0].key
+            return intervals.contains { $0.contains(key) } ? [KeyChange(key: key, position: 0)] : []
+        }
         var found: [KeyChange] = []
         var places: [HashedKey: Int] = [:]
         func note(_ key: [UInt8], _ position: Int, isCovered: Bool) {
