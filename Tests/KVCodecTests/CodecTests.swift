@@ -106,7 +106,7 @@ private func fullTxn() -> [UInt8] {
         #expect(txn.compare.count == 1)
         #expect(txn.compare[0].value.array == Array("v".utf8))
         #expect(txn.compare[0].rangeEnd.array == Array("l".utf8))
-        #expect(txn.compare[0].number(ofField: 4) == 0)
+        #expect(txn.compare[0].numberOfTarget == 0)
         guard case .range(let range) = txn.success[0], case .put(let put) = txn.success[1],
             case .deleteRange(let delete) = txn.failure[0], case .txn(let inner) = txn.failure[1]
         else {

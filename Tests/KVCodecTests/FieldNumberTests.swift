@@ -37,8 +37,10 @@ import Testing
 
     @Test func theLastOperandOfAComparisonCounts() throws {
         try ([58, 1, 7, 32, 5, 48, 6] as [UInt8]).withUnsafeBytes { bytes in
-            let compare = try CompareView(bytes)
-            #expect(compare.value.isEmpty && compare.number(ofField: 4) == 0 && compare.number(ofField: 6) == 6)
+            var compare = try CompareView(bytes)
+            #expect(compare.value.isEmpty && compare.numberOfTarget == 0)
+            compare.target = CompareTarget.mod
+            #expect(compare.numberOfTarget == 6)
         }
         try ([32, 5, 58, 1, 7] as [UInt8]).withUnsafeBytes { bytes in
             let compare = try CompareView(bytes)

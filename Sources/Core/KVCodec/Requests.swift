@@ -166,9 +166,15 @@ package struct CompareView {
         }
     }
 
-    /// The number to compare with: the operand if it was sent in `field`, otherwise 0, like etcd's generated
+    /// The number to compare with: the operand if it was sent in the field of the target, otherwise 0, like etcd's generated
     /// getters.
-    package func number(ofField field: UInt32) -> Int64 { operandField == field ? number : 0 }
+    package var numberOfTarget: Int64 {
+        switch (target, operandField) {
+        case (CompareTarget.version, 4), (CompareTarget.create, 5), (CompareTarget.mod, 6), (CompareTarget.lease, 8):
+            number
+        default: 0
+        }
+    }
 }
 
 /// `etcdserverpb.RequestOp`: the last member of the oneof on the wire; `.none` when nothing is set.

@@ -34,10 +34,10 @@ package enum Comparison {
     ) -> Bool {
         let order: Int =
             switch compare.target {
-            case CompareTarget.version: Self.order(version, compare.number(ofField: 4))
-            case CompareTarget.create: Self.order(create, compare.number(ofField: 5))
-            case CompareTarget.mod: Self.order(mod, compare.number(ofField: 6))
-            case CompareTarget.lease: Self.order(lease, compare.number(ofField: 8))
+            case CompareTarget.version: Self.order(version, compare.numberOfTarget)
+            case CompareTarget.create: Self.order(create, compare.numberOfTarget)
+            case CompareTarget.mod: Self.order(mod, compare.numberOfTarget)
+            case CompareTarget.lease: Self.order(lease, compare.numberOfTarget)
             default: 0
             }
         return holds(compare.result, order: order)

@@ -55,6 +55,10 @@ struct PluginDraftCommand: ParsableCommand {
             let package = try PluginSetDraft.unpack(archive)
             let manifest = try PluginManifest(package)
             try draft.apply(package, manifest, mode: mode)
+            for binding in draft.bindings where mode == nil && binding.name == package.name && binding.shadowOf == nil {
+                if binding.mode == .enforce { continue }
+                warnings.append("\(binding.id) stays in the mode \(binding.mode.rawValue); --mode enforce changes that")
+            }
             judgesKeys = !manifest.hooks.isDisjoint(with: [.admitMutate, .admitValidate])
         case .mode(let id, let mode): try draft.setMode(mode, of: id)
         case .remove(let id): try draft.remove(id: id)
@@ -130,6 +134,7 @@ struct PluginSurveyCommand: ParsableCommand {
         ]
         lines += examples
         if rejected > examples.count { lines.append("  and \(rejected - examples.count) more") }
+        if rejected > 0 { lines.append("Each key was judged as an anonymous put of its present value") }
         if warned > 0 { lines.append("\(warned) would pass with a warning") }
         if trial.totals.unknown > 0 { lines.append("\(trial.totals.unknown) could not be evaluated") }
         if trial.asksForCallers { lines.append("It only applies to some callers, and this scan was anonymous") }

@@ -230,6 +230,8 @@ handle *handle_at(lua_State *L, int index);
 // marshal.c
 // Appends the value at `index`. Raises an error for a value that cannot be passed.
 void marshal_encode(lua_State *L, buffer *out, int index);
+// Raises the message `__unencodable` of a table's metatable. Such a table gets its fields on demand, and would seem empty.
+void marshal_check_encodable(lua_State *L, int index);
 // Pushes the encoded values; returns their number.
 int marshal_decode(lua_State *L, const uint8_t *bytes, size_t count);
 

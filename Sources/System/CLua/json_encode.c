@@ -98,6 +98,7 @@ const json_key *json_push_keys(lua_State *L, int index, size_t *count) {
         lua_pop(L, 1);
     }
     vm_charge(L, keys);
+    if (keys == 0) marshal_check_encodable(L, index);
     *count = keys;
     // The length of a table with a hole is not reliable: { 1, nil, 3, x = 4 } can have as many keys as its length.
     if (keys == length && !outside && (length > 0 || array_is_marked(L, index))) return NULL;

@@ -35,6 +35,10 @@ static int32_t keep_function(lua_State *L, int index) {
 
 static void encode(lua_State *L, buffer *out, int index, int depth);
 
+void marshal_check_encodable(lua_State *L, int index) {
+    if (luaL_getmetafield(L, index, "__unencodable") != LUA_TNIL) luaL_error(L, "%s", luaL_checkstring(L, -1));
+}
+
 static void encode_table(lua_State *L, buffer *out, int index, int depth) {
     lua_Unsigned count;
     luaL_checkstack(L, 8, "value nested too deep");
@@ -46,6 +50,7 @@ static void encode_table(lua_State *L, buffer *out, int index, int depth) {
             lua_pop(L, 1);
         }
     } else {
+        marshal_check_encodable(L, index);
         put_tag(L, out, MOONRAFT_MAP);
         lua_pushnil(L);
         while (lua_next(L, index)) {

@@ -47,6 +47,7 @@ def test_apply_reports_and_activates(shared):
     assert "Set 1 is active" in shared.ctl("apply", path, "-m", "why").stdout
     assert failure(client.put, b"/a/long")[1] == "plugin limit: too long" and active(shared)["message"] == "why"
     assert shared.ctl("apply", path).stdout == "limit is unchanged\n" and len(shared.list()["sets"]) == 1
+    assert "1 would be rejected" in shared.ctl("apply", path, "--dry-run").stdout
     changed = shared.ctl("apply", limit(shared, most=9, manifest=match)).stdout
     assert "--- init.lua (active)\n+++ init.lua (new)" in changed and "0 would be rejected" in changed
     client.put(b"/a/long")

@@ -1,5 +1,6 @@
 """Rules get each change once, whichever way a key is written, and a plugin can be one file."""
 
+import itertools
 import json
 import threading
 import urllib.request
@@ -56,6 +57,10 @@ def delete_prefix(client, prefix):
     return client.delete(prefix, prefix_end(prefix), timeout=120)
 
 
+def errors(client):
+    return run([moonctl_binary(), *client.member.ctl_flags, "plugin", "errors"]).stdout
+
+
 def check(plugins, code):
     (plugins.folder / "tried.lua").write_text(code)
     done = run([moonctl_binary(), "plugin", "check", plugins.folder / "tried.lua"], check=False)
@@ -82,6 +87,19 @@ def test_a_rule_gets_the_change_that_a_request_really_makes(start):
     assert client.delete(b"/k/missing").deleted == 0
     assert not client.txn([compare(b"/k/b", "VALUE", "EQUAL", b"3")], [put_op(b"/k/yes")], [put_op(b"/other")]).succeeded
     assert client.txn(success=[delete_op(b"/echo"), put_op(b"/k/c")]).succeeded, "reads see the request"
+
+
+def test_a_rule_judges_the_branch_that_runs_whatever_the_compare(start):
+    """etcd accepts an operand that does not fit the target, and targets and results that it does not know."""
+    client = start(echo=ECHO)
+    client.put(b"/stored", b"v", lease=client.grant(600, ID=2).ID)
+    client.put(b"/echo")
+    operands = [{}, {"version": 1}, {"create_revision": 2}, {"mod_revision": 2}, {"lease": 2}, {"value": b"v"}]
+    keys = [{"key": b"/stored"}, {"key": b"/missing"}, {"key": b"/s", "range_end": b"/t"}, {"key": b"/m", "range_end": b"/n"}]
+    for target, result, operand, key in itertools.product([*range(6), 256], [*range(5), 257], operands, keys):
+        test = type(compare(b"k", "VALUE", "EQUAL", b""))(target=target, result=result, **operand, **key)
+        branch = "/k/yes" if client.txn([test], [put_op(b"/yes")], [put_op(b"/no")]).succeeded else "/k/no"
+        assert reason(client.txn, [test], [put_op(b"/k/yes")], [put_op(b"/k/no")]).split()[0] == branch, test
 
 
 def test_a_write_that_another_one_replaces_is_validated_because_watchers_get_it(start):
@@ -122,6 +140,22 @@ def test_the_first_policy_keeps_its_keys_from_leases_and_scripts(start):
     assert client.get(b"/prod/color").value == b"blue"
 
 
+def test_the_log_names_the_rejected_key_and_blanks_only_what_is_quoted(start):
+    client = start(percent="""rule.validate("/flags/", function(c)
+      if c.key == "/flags/quoted" then return false, "not a percentage: " .. c.new.value end
+      return false, "a flag is a percentage"
+    end)""")
+    assert reason(client.txn, success=[put_op(b"/other"), put_op(b"/flags/fixed", b"percentage")]) == "a flag is a percentage"
+    assert reason(client.put, b"/flags/quoted", b"top-secret") == "not a percentage: <value>"
+
+    def rejections():
+        lines = [json.loads(line) for line in client.member.log_text().splitlines() if '"request rejected"' in line]
+        return [(line["key"], line["reason"]) for line in lines]
+
+    eventually(lambda: len(rejections()) == 2)
+    assert rejections() == [("/flags/fixed", "a flag is a percentage"), ("/flags/quoted", "not a percentage: <value>")]
+
+
 def test_a_lease_is_shared_with_keys_that_no_rule_judges(start):
     client = start(echo=ECHO)
     lease = client.grant(600, ID=7).ID
@@ -157,9 +191,10 @@ def test_a_rule_edits_values_and_adds_writes_that_later_rules_see(start):
     assert client.get(b"/owners/services/web") is None
 
 
+@pytest.mark.parametrize("declaration", ["", 'declare { writes = { "/log/" } } '])
 @pytest.mark.parametrize("prefix", ["/docs/", ""])
-def test_a_rule_that_only_edits_runs_after_the_plugins_that_write_its_keys(start, prefix):
-    client = start(a='rule.mutate("%s", function(c) c.new.value = c.new.value .. " stamped" end)' % prefix,
+def test_a_rule_runs_after_the_plugins_that_write_its_keys(start, declaration, prefix):
+    client = start(a=declaration + 'rule.mutate("%s", function(c) c.new.value = c.new.value .. " stamped" end)' % prefix,
                    b='declare { writes = { "/docs/" } } rule.mutate("/in/", function() kv.put("/docs/x", "raw") end)')
     client.put(b"/in/x")
     assert client.get(b"/docs/x").value == b"raw stamped"
@@ -195,13 +230,18 @@ def test_a_total_is_written_once_however_many_keys_change(start):
     ("mutate", "c.new.lease = 5", "a rule cannot change a lease"),
     ("mutate", 'c.new.json.a = 1; c.new.value = "2"', "edit either value or json"),
     ("mutate", "c.new.value = nil", "a rule cannot turn a put into a delete"),
+    ("mutate", "c.new.value = 5", "wrong.lua:1: change.new.value must be a string"),
+    ("mutate", 'c.value = "x"', "a rule cannot set change.value"),
+    ("mutate", 'c.key = "/elsewhere"', "a rule cannot set change.key"),
+    ("validate", "json.encode{ new = c.new }", "encode its value or its json"),
+    ("validate", "kv.count(c.new)", "encode its value or its json"),
     ("mutate", "c.new = nil", "a rule cannot replace change.new"),
     ("mutate", "return c.new.valeu", "change.new has no field 'valeu'"),
 ])
 def test_an_edit_that_has_no_effect_is_an_error(start, kind, statement, error):
     client = start(wrong='rule.%s("/k", function(c) if c.new then %s end end)' % (kind, statement))
     assert reason(client.put, b"/k", b"{}") == "policy could not be evaluated"
-    assert error in run([moonctl_binary(), *client.member.ctl_flags, "plugin", "errors"]).stdout
+    assert error in errors(client)
 
 
 def test_a_large_delete_is_judged_key_by_key_while_others_are_served(start):
@@ -287,6 +327,60 @@ def test_a_script_asks_whether_its_caller_may_write(start):
         assert reason(ann.put, b"/staged/bob/a") == reason(ann.put, b"/staged/ann/closed") == "not yours"
 
 
+def test_the_answer_waits_for_an_authz_hook_and_its_error_is_no_answer(start):
+    client = start(stage='rule.validate("/staged/", function(c) return c.author:may_write("/config/" .. c.key:sub(9)), "not yours" end)',
+                   gate="""declare { capabilities = { "kv.read" } }
+      return { authz = function(req)
+        if req.key == "/config/boom" then error("authz boom") end
+        if req.key == "/config/leased" then return lease.get(7) ~= nil end
+      end }""")
+    assert reason(client.put, b"/staged/leased") == "not yours"
+    client.grant(600, ID=7)
+    client.put(b"/staged/leased")
+    assert "the authz hook of gate has failed" in reason(client.put, b"/staged/boom")
+    assert "authz boom" in errors(client)
+
+
+def test_an_expiry_keeps_the_writes_for_its_other_keys_and_says_why_it_has_lost_some(start):
+    client = start(tidy="""declare { writes = { "/gone/" } }
+      rule.mutate("/k/", function(c)
+        if c.new then return end
+        if c.key == "/k/a" then return false, "it stays" end
+        kv.put("/gone" .. c.key, "")
+      end)""", closed='rule.validate("/gone/k/c", function() return false, "it is closed" end)')
+    for lease, keys in (7, [b"/k/a", b"/k/b"]), (8, [b"/k/c"]):
+        client.grant(1, ID=lease)
+        client.txn(success=[put_op(key, lease=lease) for key in keys])
+    eventually(lambda: client.get(b"/gone/k/b"), 30)
+    assert client.get(b"/k/a") is None
+    eventually(lambda: "keys end without its writes: plugin closed: it is closed" in errors(client), 30)
+
+
+@pytest.mark.parametrize("failure_in_lua, shown", [('error("not yet")', "not yet"), ('return false, "not yet"', "has returned false (not yet)")])
+def test_an_observer_that_fails_misses_no_change(start, failure_in_lua, shown):
+    client = start(watcher="""local tries = 0
+    rule.observe("/t/", function(c)
+      tries = tries + 1
+      if tries <= 7 then %s end
+      log.info("observed", { text = c.key })
+    end)""" % failure_in_lua)
+    client.put(b"/t/a")
+    eventually(lambda: '"text":"/t/a"' in client.member.log_text(), 60)
+    assert shown in errors(client)
+
+
+def test_no_client_passes_for_the_timer_of_a_plugin(start):
+    client = start("heartbeat", own='rule.validate("/k/", function(c) return c.author.user:sub(1, 7) == "plugin:" end)')
+    accounts.add_user(client, "root", roles=["root"])
+    for name in "plugin:heartbeat", "plugin:unbound":
+        accounts.add_user(client, name, roles=["root"])
+    client.call("Auth.AuthEnable")
+    with Client(client.member.address, accounts.bearing(accounts.token(client, "plugin:heartbeat"))) as namesake:
+        assert "write under this user name" in failure(namesake.put, b"/k/a")[1]
+    with Client(client.member.address, accounts.bearing(accounts.token(client, "plugin:unbound"))) as other:
+        other.put(b"/k/a")
+
+
 def test_a_rule_observes_committed_changes_in_order(start):
     client = start("deletes", watcher="""rule.observe("/prod/", function(c)
       log.info("observed", { text = table.concat({ c.key, c.old and c.old.json or "-", c.new and c.new.value or "-", c.cause }, " ") })
@@ -320,6 +414,11 @@ def test_the_printed_files_pass_their_check_and_tests_and_run(start, plugins):
     ('rule.validate("/a/", function(c)\n  if c.key == "/a/b" and c.new.value == "" then return false end\nend)',
      "tried.lua:2: change.new is nil when a key is deleted"),
     ('rule.validate("/a/", function(c)\n  if not c.new then return end\n  return c.old.value ~= ""\nend)', "change.old is nil when a key is created"),
+    ('rule.validate("/a/", function(c) if c.new and c.new.json.n and c.new.json.n < c.old.json.n then return false end end)', "change.old is nil"),
+    ('rule.validate("/a/", function(c) if c.old and c.old.json.locked and c.new.value ~= c.old.value then return false end end)', "change.new is nil"),
+    ('local function f(c) local n = c.new if c.key == "/a/b" then return n.value ~= "" end end rule.validate("/a/", f)', "change.new is nil"),
+    ('rule.validate("/a/", function(c) if not c.new then return "no deletes" end end)', "returned a string"),
+    ('rule.validate("/a/", function(c) if c.new then c.new.value = "x" end end)', "only rule.mutate may edit"),
     ('rule.mutate("/a/", function(c) kv.put("/b", "") end)', "kv.put needs writes in declare"),
     ('rule.validate("/a/*", function() end)', "is not a pattern"),
     ("rule.validate(function() end)", "tried.lua:1: rule.validate takes a prefix and a function"),

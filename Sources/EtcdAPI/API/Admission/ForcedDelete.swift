@@ -73,6 +73,7 @@ final class ForcedDelete {
                 // Meaning: Keys were deleted without the plugin's writes. See the
                 // [runbook](runbook.md#a-plugin-has-missed-keys).
                 plugin.logBounded(.warning, "keys end without scripts", [("reason", reason.message)])
+                plugin.missedEnd(reason.message)
             }
             finish(failure)
         }

@@ -8,9 +8,11 @@ import MoonraftThreads
 
 /// One request in the hooks of one set of plugins, from the first hook to the audit record of their decision.
 ///
-///     decoded ─► authorizing ─► admitting ─► validated ─► cleared ─► recorded
-///                     └─────────────┴────────────┴─ a rejection ───────▲
+///     decoded ─► authorizing ─► admitting ─► drafted ─► cleared ─► recorded
+///                     └─────────────┴───────────┴──────────────────────▲
+///                      a rejection, or an entry that needs no draft
 final class HookEvaluation {
+    /// Its large payloads are on the heap, because most requests have none, and each check reads the phase.
     private enum Phase {
         /// No hook has run. The request may still wait for the keys of its leases.
         case decoded
@@ -18,15 +20,15 @@ final class HookEvaluation {
         case authorizing
         /// The script and the admission hooks run.
         case admitting(hasChangedOperations: Bool)
-        /// All hooks have allowed the request. The draft is what its entry needs besides the message.
-        case validated(draft: PluginWriteSet?)
-        /// No other request holds it back.
-        case cleared(draft: PluginWriteSet, ProposedWriteSet)
+        /// All hooks have allowed the request, and its entry needs this draft besides the message.
+        indirect case drafted(PluginWriteSet)
+        /// No other request holds the draft back.
+        indirect case cleared(draft: PluginWriteSet, ProposedWriteSet)
         case recorded(Outcome)
     }
 
     /// What the rest of the request needs from its evaluation.
-    struct Outcome {
+    final class Outcome {
         var draft: PluginWriteSet?
         var writeSet: ProposedWriteSet?
         var preconditions: RequestPreconditions?
@@ -190,9 +192,10 @@ final class HookEvaluation {
     func validate(_ message: UnsafeRawBufferPointer) -> Decision {
         let decision = isEmptyScript ? .allow : run { chain.validate(request, identity) }
         guard decision.isAllowed else { return decision }
-        let draft = draftWriteSet()
-        phase = .validated(draft: draft)
-        if draft?.leases.isEmpty == false, let rejection = rewrite(message) { return .deny(rejection) }
+        if let draft = draftWriteSet() {
+            phase = .drafted(draft)
+            if !draft.leases.isEmpty, let rejection = rewrite(message) { return .deny(rejection) }
+        }
         do {
             if let replaced = try leases?.replacingUnknownLeases(request, message) { changedMessage = replaced }
         } catch {
@@ -212,8 +215,7 @@ final class HookEvaluation {
 
     // MARK: Write sets
 
-    private var draft: PluginWriteSet? { if case .validated(let draft) = phase { draft } else { nil } }
-    var hasReads: Bool { draft?.reads.isEmpty == false }
+    var hasReads: Bool { if case .drafted(let draft) = phase { !draft.reads.isEmpty } else { false } }
 
     private func draftWriteSet() -> PluginWriteSet? {
         // Without a change, a read or a precondition there is nothing to add. That is the usual case.
@@ -265,7 +267,7 @@ final class HookEvaluation {
     ///
     /// - Parameter attempts: nil if the scripts have read nothing.
     func checkConflicts(_ attempts: Attempts?, messageBytes: Int) -> Decision {
-        guard var draft else { return .allow }
+        guard case .drafted(var draft) = phase else { return .allow }
         let queue = gate.conflicts
         let reads = draft.reads.isEmpty ? nil : state.reads
         if let attempts, let reads {
@@ -322,7 +324,9 @@ final class HookEvaluation {
     ///
     /// - Returns: the trail for the request's result; nil if no plugin needs one.
     func record(_ rejection: RPCStatus?, traceID: String?) -> AuditTrail? {
-        var outcome = Outcome(draft: draft, preconditions: rejection == nil ? state.preconditions : nil)
+        let outcome = Outcome()
+        if rejection == nil { outcome.preconditions = state.preconditions }
+        if case .drafted(let draft) = phase { outcome.draft = draft }
         if case .cleared(let draft, let writeSet) = phase {
             outcome.draft = draft
             outcome.writeSet = writeSet

@@ -99,6 +99,9 @@ extension PolicyGate: PluginAuthenticator {
     /// The identity of a client; nil if that needs a read index first.
     func resolve(_ caller: CallerIdentity, hasReadIndex: Bool) -> Result<PluginIdentity, RPCStatus>? {
         let found = ask(about: caller, hasReadIndex: hasReadIndex)
+        if case .success(let identity) = found, plugins.set.isMistakenForTimer(identity) {
+            return .failure(Self.nameOfTimer)
+        }
         // The role root may do everything in any case, and somebody must be able to enable authentication again.
         guard case .success(let identity) = found, identity.reliesOnRoles, !identity.roles.contains("root"),
             context.status.replicated.authRevision.load(ordering: .acquiring) == 0
@@ -106,6 +109,8 @@ extension PolicyGate: PluginAuthenticator {
         return hasReadIndex ? .failure(Self.rolesAreOff) : nil
     }
 
+    private static let nameOfTimer = RPCStatus(
+        .permissionDenied, "moonraft: the timers and jobs of a plugin write under this user name; use another one")
     private static let rolesAreOff = RPCStatus(
         .permissionDenied, "moonraft: authentication is off, so the roles of this caller give it no permission")
 

@@ -6,6 +6,7 @@
 
 import MoonraftKVCodec
 import MoonraftPluginRuntime
+import MoonraftStateMachine
 import MoonraftWire
 
 /// Builds plugin requests from messages and messages from changed requests.
@@ -151,13 +152,24 @@ enum RequestOps {
         return op
     }
 
+    /// Plugins must learn what the compare really tests (`Comparison`), or they would judge the branch that does not run. So an
+    /// operand that does not fit the target is 0, and a target or result that etcd does not know becomes its equivalent.
     static func op(_ compare: CompareView) -> PluginOp {
         var op = PluginOp(
             kind: .compare, key: compare.key.array, rangeEnd: compare.rangeEnd.array,
             value: compare.value.array)
-        op.target = PluginOp.Target(rawValue: UInt8(truncatingIfNeeded: compare.target)) ?? .version
-        op.result = PluginOp.Result(rawValue: UInt8(truncatingIfNeeded: compare.result)) ?? .equal
-        op.number = compare.number
+        let target = UInt8(exactly: compare.target).flatMap(PluginOp.Target.init)
+        guard let target, let result = UInt8(exactly: compare.result).flatMap(PluginOp.Result.init) else {
+            // Such a compare asks whether the keys exist, always holds, or never does.
+            let alwaysHolds = Comparison.holdsForNothing(compare)
+            op.target = .version
+            op.result = alwaysHolds || target == .value ? .greater : .less
+            op.number = alwaysHolds ? -1 : 0
+            return op
+        }
+        op.target = target
+        op.result = result
+        op.number = compare.numberOfTarget
         return op
     }
 

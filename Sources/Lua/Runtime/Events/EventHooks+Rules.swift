@@ -20,7 +20,10 @@ extension EventHooks {
             }
             for (rule, function) in rules where rule.covers(pair.key) {
                 let result = try vm.call(.onEvent, data: change, rule: (function, bytes: change.count))
-                guard case .accepted = result else { return result }
+                if case .accepted = result { continue }
+                let text = "rule.observe has returned false (\(vm.reason)), so it gets the change again"
+                scope.report(PluginVM.Failure(kind: .result, message: text), of: .onEvent, vm.plugin)
+                return result
             }
         }
         return .accepted

@@ -119,9 +119,10 @@ package final class EventHooks {
         scope.forgetIdentity()
         scope.eventValues = wanted.compactMap { $0.keyValue?.value }
         defer { scope.eventValues = [] }
+        let hasRules = plugin.manifest.ruleHooks.contains(.onEvent)
         do throws(PluginVM.Failure) {
             let verdict =
-                try plugin.manifest.ruleHooks.contains(.onEvent)
+                try hasRules
                 ? observe(wanted, vm) : vm.call(.onEvent, data: LuaEncoder.encode(.array(wanted.map(shown))))
             if let problem = flush(vm) { return .rejected(problem) }
             if case .rejected = verdict {
@@ -133,7 +134,10 @@ package final class EventHooks {
                     Double(vm.lastNanoseconds) / Double(plugin.nanoseconds)))
         } catch {
             if let problem = flush(vm) { return .rejected(problem) }
-            return error.isBuild ? .rejected(error.message) : .failed(scope.logged(error.message))
+            if error.isBuild { return .rejected(error.message) }
+            // A rule cannot be told about a gap, so the change on which it fails is never skipped.
+            let problem = scope.logged(error.message)
+            return hasRules && batch.count == 1 ? .rejected(problem) : .failed(problem)
         }
     }
 

@@ -46,6 +46,10 @@ package struct HookNotes {
     var hasProviderFailed = false
     /// Why a function has failed the hook, in words that the client may see.
     var refusal: String?
+    /// The key about which its rules were asked last.
+    var judgedKey: [UInt8]?
+    /// Whether the message of its rejection stands in the plugin's code as it is, and so quotes no value.
+    var hasFixedReason = false
 
     /// Most hooks note nothing, so this releases only what is there.
     mutating func clear() {
@@ -70,5 +74,7 @@ package struct HookNotes {
         if !added.isEmpty { added.removeAll() }
         if requestClass != nil { requestClass = nil }
         if refusal != nil { refusal = nil }
+        if judgedKey != nil { judgedKey = nil }
+        hasFixedReason = false
     }
 }

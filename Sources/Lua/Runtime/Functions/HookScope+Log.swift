@@ -6,14 +6,15 @@ import MoonraftKVCodec
 extension HookScope {
     /// The request and its caller, for a log line. It contains keys, but never values.
     package func described(_ hook: PluginHook, _ reason: String) -> [(name: String, value: String)] {
-        Self.described(request, identity, hook, logged(reason))
+        Self.described(request, identity, hook, notes.hasFixedReason ? reason : logged(reason), key: notes.judgedKey)
     }
 
+    /// - Parameter key: in place of the request's first one.
     package static func described(
-        _ request: PluginRequest, _ identity: PluginIdentity, _ hook: PluginHook, _ reason: String
+        _ request: PluginRequest, _ identity: PluginIdentity, _ hook: PluginHook, _ reason: String, key: [UInt8]? = nil
     ) -> [(name: String, value: String)] {
         var fields = [("hook", hook.name), ("rpc", "\(request.rpc.name)")]
-        if let op = request.ops.first { fields.append(("key", shown(op.key))) }
+        if let key = key ?? request.ops.first?.key { fields.append(("key", shown(key))) }
         if request.ops.count > 1 { fields.append(("operations", "\(request.ops.count)")) }
         if request.lease != 0 { fields.append(("lease", request.lease.hexadecimal)) }
         if !request.name.isEmpty { fields.append(("name", shown(Array(request.name.utf8)))) }
@@ -35,6 +36,19 @@ extension HookScope {
     /// A plugin's message without the values of the request or events. It goes to logs and audit records, whose readers
     /// may not be allowed to read every key.
     func withoutValues(_ text: String) -> String { String(decoding: withoutValues(Array(text.utf8)), as: UTF8.self) }
+
+    /// The reason of a rejection. One that is a string of the plugin's code stays whole: to blank its words where they also occur in
+    /// a value would garble it, and would tell the reader what the value contains.
+    func reason(_ message: String, of plugin: LoadedPlugin) -> String {
+        let literals = ["\"", "'"].map { Array(($0 + message + $0).utf8) }
+        notes.hasFixedReason =
+            !notes.hasSeenSecret
+            && plugin.package.files.contains { file in
+                !file.path.hasPrefix("tests/")
+                    && literals.contains { SecretText.position(of: $0, $0.count, in: file.bytes, from: 0) != nil }
+            }
+        return notes.hasFixedReason ? message : withoutValues(message)
+    }
 
     func withoutValues(_ text: [UInt8]) -> [UInt8] {
         var found = SecretText(text)

@@ -46,7 +46,9 @@ package final class HookScope {
     var visibleWrites: [PluginOp] = []
     var rules = RuleScope()
     /// Asks the `authz` hooks of the set, in other VMs; nil if it has none.
-    var authorizes: ((PluginRequest, PluginIdentity) -> Bool)?
+    var authorizes: ((PluginRequest, PluginIdentity) throws(HostError) -> Bool?)?
+    /// In those other VMs: the scope of the hook that has asked.
+    weak var asker: HookScope?
     /// The procedure, timer or job that runs, and the string that it has returned.
     var script: ScriptCall?
     var scriptResult: [UInt8]?

@@ -4,7 +4,7 @@ import CMoonraftLua
 enum LeaseFunctions {
     static func get(_ call: HostCall, _ context: VMContext) throws(HostError) {
         let id = try call.integer(0, "id")
-        let scope = context.scope
+        let scope = context.scope.asker ?? context.scope
         guard let store = scope.storeView else { throw HostError("leases cannot be read here") }
         call.charge(50)
         // Lease 0 means no lease.
@@ -15,7 +15,7 @@ enum LeaseFunctions {
         case .absent: call.pushNil()
         case .unknown:
             guard scope.replay.want(id) else {
-                throw HostError("one call asks for at most \(HookReplay.maxLeases) leases")
+                throw scope.refuse(size: "it asks for more than \(HookReplay.maxLeases) leases in one request")
             }
             moonraft_vm_stop(call.vm)
         case .found(let lease):

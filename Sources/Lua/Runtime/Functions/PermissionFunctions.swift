@@ -14,7 +14,9 @@ enum PermissionFunctions {
         else { return call.push(false) }
         let start = moonraft_monotonic_nanoseconds()
         let put = PluginRequest(rpc: .put, ops: [PluginOp(kind: .put, key: key)])
-        call.push(scope.authorizes?(put, scope.identity) ?? true)
+        guard let authorizes = scope.authorizes else { return call.push(true) }
+        guard let isAllowed = try authorizes(put, scope.identity) else { return moonraft_vm_stop(call.vm) }
+        call.push(isAllowed)
         // Those hooks have budgets of their own, and their VMs may have had to be created.
         moonraft_vm_extend(call.vm, min(moonraft_monotonic_nanoseconds() - start, 1_000_000_000))
     }

@@ -26,6 +26,13 @@ extension LoadedPlugin {
         keep(PluginVM.Failure(kind: .step, message: reason), of: hook.name, subject: name, id: id)
     }
 
+    /// Keeps why keys have ended without the plugin's writes.
+    package func missedEnd(_ reason: String) {
+        keep(
+            PluginVM.Failure(kind: .step, message: "keys end without its writes: \(reason)"),
+            of: PluginHook.admitMutate.name)
+    }
+
     /// Counts and keeps a failure of a sink's format.
     ///
     /// - Parameter records: the batch, which the message may quote.

@@ -414,8 +414,9 @@ extension HookChain {
     private func rejection(by hook: PluginHook, _ vm: PluginVM, adding note: String) throws(PluginVM.Failure)
         -> HookOutcome
     {
-        let reason = vm.rejectionMessage.isEmpty ? "denied" : scope.withoutValues(vm.rejectionMessage)
-        return .rejected(reason: reason + note, code: try vm.code(ofRejectionBy: hook))
+        let code = try vm.code(ofRejectionBy: hook)
+        let reason = vm.rejectionMessage.isEmpty ? "denied" : scope.reason(vm.rejectionMessage, of: vm.plugin)
+        return .rejected(reason: reason + note, code: code)
     }
 
     func note(

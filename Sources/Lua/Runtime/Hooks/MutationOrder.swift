@@ -45,7 +45,7 @@ package struct MutationOrder {
 
     /// The plugins in the order in which they run. Within a cycle, only those that derive keys wait for the others.
     var sorted: [LoadedPlugin] {
-        let graph = Graph(plugins) { $0.prefix(followedBy: $1) != nil || $0.mayChangeSources(of: $1) }
+        let graph = Graph(plugins) { $0.isFollowed(by: $1) || $0.mayChangeSources(of: $1) }
         let predecessors = plugins.indices.map { later in
             plugins.indices.filter { earlier in
                 graph.successors[earlier].contains(later)
@@ -65,7 +65,7 @@ package struct MutationOrder {
     package var warnings: [String] {
         let sorted = sorted
         return sorted.enumerated().compactMap { position, follower in
-            let writers = sorted[(position + 1)...].filter { $0.prefix(followedBy: follower) != nil }
+            let writers = sorted[(position + 1)...].filter { $0.isFollowed(by: follower) }
             if writers.isEmpty { return nil }
             let names = writers.map { "\"\($0.id)\"" }.joined(separator: ", ")
             return "because of a cycle in their order, \"\(follower.id)\" does not see the writes of \(names)"
@@ -101,7 +101,7 @@ extension LoadedPlugin {
         guard hooks.contains(.admitMutate) else { return [] }
         guard derived.isEmpty else { return derived.flatMap(\.sources) }
         guard manifest.ruleHooks.contains(.admitMutate) else { return writes.isEmpty ? [] : prefixes }
-        return (rules ?? []).filter { $0.kind == .mutate }.flatMap(\.prefixes).filter { !$0.isEmpty || writes.isEmpty }
+        return (rules ?? []).filter { $0.kind == .mutate }.flatMap(\.prefixes).filter { !$0.isEmpty }
     }
 
     /// A prefix in which its hook may write keys that the other plugin follows.
@@ -110,6 +110,12 @@ extension LoadedPlugin {
         // A plugin that only edits has no reason to wait for derived keys, because it cannot edit them.
         let written = other.writes.isEmpty ? writes.filter { !derived.map(\.prefix).contains($0) } : writes
         return KeyMatch.firstPrefix(of: written, overlapping: other.followedPrefixes)
+    }
+
+    /// The same, also for a rule on all keys. Any two such plugins that write follow each other, so that is no reason to refuse a set.
+    fileprivate func isFollowed(by other: LoadedPlugin) -> Bool {
+        let followsAll = other.rules?.contains { $0.kind == .mutate && $0.prefixes.contains([]) } == true
+        return prefix(followedBy: other) != nil || (followsAll && derived.isEmpty && !writes.isEmpty)
     }
 
     /// Whether its hook is there to change requests, and sees those for the sources of the other plugin.

@@ -296,6 +296,12 @@ package final class PluginSet: Sendable {
         return !hooks.isDisjoint(with: [.authz, .admitMutate, .admitValidate])
     }
 
+    /// Whether a client has the user name of a plugin's timers, for which policies make exceptions.
+    package func isMistakenForTimer(_ identity: PluginIdentity) -> Bool {
+        identity.source != .timer && identity.user.utf8.starts(with: ScriptCall.userPrefix.utf8)
+            && self[String(identity.user.trimmingPrefix(ScriptCall.userPrefix))] != nil
+    }
+
     /// The plugins that follow the ends of keys, and have rejected a request, have failed, or were skipped.
     package func missingSubscribers(in records: [DecisionRecord]) -> [String] {
         records.filter { $0.hook == .admitMutate && [.deny, .error, .skipped].contains($0.verdict) }.map(\.pluginID)

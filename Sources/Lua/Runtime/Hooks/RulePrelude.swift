@@ -4,7 +4,7 @@ enum RulePrelude {
         local host = rule
         local read, edit = host.read, host.edit
         -- The change that the running rule has, and its two sides. The rules of a plugin share them.
-        local change, old, new
+        local change, changed_key, old, new
         -- The parts of the sides that have been used.
         local old_value, old_json, new_value, new_json
         -- Whether the running rule may edit `new`, and whether it has assigned a value.
@@ -16,6 +16,7 @@ enum RulePrelude {
 
         local function same(a, b)
           if type(a) ~= "table" or type(b) ~= "table" then return a == b end
+          if json.is_array(a) ~= json.is_array(b) then return false end
           for key, item in next, a do if item ~= b[key] and not same(item, b[key]) then return false end end
           for key in next, b do if a[key] == nil then return false end end
           return true
@@ -23,7 +24,14 @@ enum RulePrelude {
 
         local function is_json_edited() return new_json ~= nil and not same(new_json, parsed(new.value)) end
 
-        local Old = {}
+        local function side()
+          return {
+            __unencodable = "a side of a change is read on demand; encode its value or its json",
+            __pairs = function(self) return next, { value = self.value, lease = self.lease } end,
+          }
+        end
+
+        local Old = side()
         function Old:__index(name)
           if self ~= old then outdated() end
           if name == "lease" then return read(false, \(RuleFunctions.Part.lease.rawValue)) end
@@ -35,7 +43,7 @@ enum RulePrelude {
         end
         function Old:__newindex() error("a rule cannot change change.old", 2) end
 
-        local New = {}
+        local New = side()
         function New:__index(name)
           if self ~= new then outdated() end
           if name == "lease" then return read(true, \(RuleFunctions.Part.lease.rawValue)) end
@@ -53,6 +61,8 @@ enum RulePrelude {
           if part == nil then error("a rule cannot turn a put into a delete", 2) end
           if name == "json" then
             new_json = part
+          elseif type(part) ~= "string" then
+            error("change.new.value must be a string", 2)
           elseif is_json_edited() and not same(new_json, parsed(part)) then
             error("edit either value or json", 2)
           else
@@ -69,10 +79,11 @@ enum RulePrelude {
           if old == nil then old = read(false, \(RuleFunctions.Part.existence.rawValue)) and setmetatable({}, Old) end
           return old or nil
         end
+        function Change:__newindex(name) error("a rule cannot set change." .. tostring(name), 2) end
 
         -- Whether parsing has rounded a number, which encoding would then change.
         local function is_rounded(document)
-          if type(document) ~= "table" then return math.type(document) == "float" and math.abs(document) >= 2 ^ 63 end
+          if type(document) ~= "table" then return math.type(document) == "float" and math.abs(document) >= 2 ^ 53 end
           for _, item in next, document do if is_rounded(item) then return true end end
           return false
         end
@@ -81,9 +92,10 @@ enum RulePrelude {
         local function finish(...)
           if change.new ~= new then error("a rule cannot replace change.new", 0) end
           if not may_edit then return ... end
+          if change.key ~= changed_key then error("a rule cannot set change.key", 0) end
           if is_json_edited() then
             if is_rounded(parsed(new.value)) then
-              error("the value has a number beyond 64 bits; edit it with json.set", 0)
+              error("the value has a number that encoding would round; edit it with json.set", 0)
             end
             edit(json.encode(new_json))
           elseif is_assigned then
@@ -95,7 +107,7 @@ enum RulePrelude {
         local function in_request(fn, edits)
           return function(key, is_put, author)
             if key then
-              old, old_value, old_json, new_value, new_json, is_assigned = nil
+              changed_key, old, old_value, old_json, new_value, new_json, is_assigned = key
               new = is_put and setmetatable({}, New) or nil
               change = setmetatable({ key = key, new = new, author = author }, Change)
             end

@@ -107,8 +107,11 @@ struct RuleRun {
         let cause: ChangeCause =
             scope.request.ops[change.position].author != nil
             ? .plugin : scope.request.endsLease || scope.request.isForced ? .lease : .client
+        scope.notes.judgedKey = change.key
         scope.rules.change = ShownChange(change: change, new: isPut ? .written : .missing, cause: cause)
         let result = try askRules(about: change.key)
+        // The key ends in any case, and the writes that rules add for the other keys must not be lost.
+        if case .rejected = result, cause == .lease, scope.request.isForced { return .accepted }
         guard case .accepted = result, hook == .admitValidate, isPut, try scope.lease(of: .written, for: plugin) != 0
         else { return result }
 

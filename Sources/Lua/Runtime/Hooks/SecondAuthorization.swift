@@ -9,8 +9,18 @@ final class SecondAuthorization {
         self.scope = scope
     }
 
-    func allows(_ request: PluginRequest, _ identity: PluginIdentity) -> Bool {
-        chain.beginRequest()
-        return chain.authorize(request, identity).isAllowed
+    /// Nil if a hook must wait. The hook that has asked then waits in its place, and asks again.
+    func allows(_ request: PluginRequest, _ identity: PluginIdentity) throws(HostError) -> Bool? {
+        chain.beginRequest(providerCalls: scope.state.providerCalls)
+        chain.scope.asker = scope
+        switch chain.authorize(request, identity) {
+        case .allow: return true
+        case .wait(let dependency):
+            scope.notes.waitsForProvider = dependency == .provider
+            return nil
+        case .deny:
+            guard let failed = chain.records.last, failed.verdict == .error else { return false }
+            throw scope.refuse("the authz hook of \(failed.pluginID) has failed", detail: failed.detail?.text)
+        }
     }
 }

@@ -4,6 +4,13 @@ package enum RuleLint {
         "change.\(side) is nil when a key is \(side == "old" ? "created" : "deleted"), so test it first"
     }
 
+    /// The names that the code reads from tables, and its strings. A value or a key that has them reaches more of its branches.
+    package static func words(of package: PluginPackage) -> (fields: Set<String>, strings: Set<String>) {
+        let tokens = package.code.flatMap { LuaLexer.tokens($0.lua) }
+        let fields = zip(tokens, tokens.dropFirst()).filter { $0.kind == .symbol && $0.text == "." && $1.kind == .name }
+        return (Set(fields.map(\.1.text)), Set(tokens.filter { $0.kind == .text }.map(\.text)))
+    }
+
     static func errors(in source: LuaSource) -> [LuaLintError] {
         let words = source.tokens.map { $0.kind == .text ? "\"" : $0.text }
         // rule.validate(PREFIX, function(change)

@@ -78,6 +78,8 @@ package struct ScriptCall: Sendable {
         return request
     }
 
+    static let userPrefix = "plugin:"
+
     /// The caller of a timer or a job.
-    package var timerIdentity: PluginIdentity { PluginIdentity(user: "plugin:\(plugin)", source: .timer) }
+    package var timerIdentity: PluginIdentity { PluginIdentity(user: Self.userPrefix + plugin, source: .timer) }
 }

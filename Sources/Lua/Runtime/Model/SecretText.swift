@@ -107,7 +107,7 @@ struct SecretText {
         }
     }
 
-    private static func position(of value: [UInt8], _ head: Int, in text: [UInt8], from: Int) -> Int? {
+    static func position(of value: [UInt8], _ head: Int, in text: [UInt8], from: Int) -> Int? {
         text.withUnsafeBytes { text in
             value.withUnsafeBytes { value in
                 guard head > 0, let start = text.baseAddress, let pattern = value.baseAddress else { return nil }

@@ -32,7 +32,11 @@ struct PluginApply: ClientCommand {
         let archive = try await NewPluginSet.pack(path.text)
         let change = try await ActiveSetChange(
             options.request(.apply(archive, mode: mode?.rawValue)), pushing: [archive], session)
-        if change.isEmpty { return session.line("\(archive.name) is unchanged") }
+        if change.isEmpty {
+            session.line("\(archive.name) is unchanged")
+            if dryRun, change.draft.judgesKeys { await scan(with: change.draft.set.bindings, session) }
+            return
+        }
         for line in String(decoding: abilities, as: UTF8.self).split(separator: "\n") {
             session.line(Columns.line(String(line)))
         }

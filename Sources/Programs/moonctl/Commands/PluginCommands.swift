@@ -66,7 +66,7 @@ struct PluginCommands: AsyncParsableCommand {
         @OptionGroup(title: "Global options") var global: GlobalFlags
 
         func run() async throws(CommandError) {
-            try await show(PluginReport.status, self, scope)
+            try await show({ PluginReport.status($0, isOfCluster: scope.cluster) }, self, scope)
         }
     }
 

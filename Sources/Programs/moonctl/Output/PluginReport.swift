@@ -37,10 +37,13 @@ extension PluginReport {
     }
 
     /// The plugins' counters since they were loaded.
-    static func status(_ entries: [PluginEntry]) -> PluginReport {
-        PluginReport(
+    static func status(_ entries: [PluginEntry], isOfCluster: Bool = true) -> PluginReport {
+        let needsLeader = entries.contains { $0.plugin.scripts?.contains { $0.kind != "procedure" } == true }
+        let advice = "Timers and jobs run on the leader. Add --cluster to count their failures on all members."
+        return PluginReport(
             entries: entries, headings: ["mode", "hooks", "calls", "denies", "errors"],
-            notes: ScriptReport.lines(entries) + ShadowReport.lines(entries), summary: totals(entries)
+            notes: ScriptReport.lines(entries) + ShadowReport.lines(entries)
+                + (needsLeader && !isOfCluster ? [advice] : []), summary: totals(entries)
         ) {
             [$0.mode, $0.hooks.joined(separator: " "), "\($0.calls)", "\($0.denies)", "\($0.errors)"]
         }
