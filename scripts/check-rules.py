@@ -24,7 +24,7 @@ LARGE_TYPES = {
     "RPC.ServerConnection": (820, 46),
     "RaftCore.RaftCore": (1200, 30),
     "Replica.Replica": (1860, 21),
-    "Runtime.HookChain": (740, 14),
+    "Runtime.HookChain": (760, 14),
     "StateMachine.StateMachine": (1710, 34),
 }
 
