@@ -273,6 +273,28 @@ def test_a_large_delete_is_judged_key_by_key_while_others_are_served(start):
     assert delete_prefix(client, b"/big/").deleted == count
 
 
+def test_a_large_delete_that_a_writer_keeps_defeating_says_how_to_split_it(start):
+    client = start(slow="""rule.validate("/big/", function(c)
+      local began = time.monotonic()
+      while not c.new and time.monotonic() - began < 0.001 do end
+    end)""", more='budget = { instructions = 20000000, time = "100ms" }\n')
+    client.put_all([(b"/big/%05d" % number, b"v") for number in range(1500)])
+    done = threading.Event()
+
+    def write():
+        while not done.is_set():
+            client.put(b"/big/busy")
+
+    writer = threading.Thread(target=write)
+    writer.start()
+    try:
+        assert "delete fewer keys at once" in reason(delete_prefix, client, b"/big/")
+    finally:
+        done.set()
+        writer.join()
+    assert delete_prefix(client, b"/big/").deleted == 1501
+
+
 @pytest.mark.release_speed
 def test_a_delete_beyond_a_limit_says_how_to_split_it(start):
     client = start("owners", quiet='rule.validate("/big/", function() end)')

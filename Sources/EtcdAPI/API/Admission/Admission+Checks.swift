@@ -21,7 +21,7 @@ extension Admission {
         case .authz: evaluation?.authorize() ?? .allow
         case .script: evaluation?.runScript() ?? .allow
         case .conflicts: checkConflicts(message)
-        case .retry: .wait(for: .turn)
+        case .retry: attempts?.hopelessness.map(Decision.deny) ?? .wait(for: .turn)
         case .admitMutate: mutate(message)
         case .chosenLeases: checkChosenLeases()
         case .admitValidate: evaluation?.validate(message) ?? .allow

@@ -5,6 +5,7 @@ import MoonraftPluginRuntime
 import MoonraftRPC
 import MoonraftStateMachine
 import MoonraftThreads
+import NIOCore
 
 /// One request in the hooks of one set of plugins, from the first hook to the audit record of their decision.
 ///
@@ -276,6 +277,7 @@ final class HookEvaluation {
                 settled: attempts.needsAppliedState ? draft.reads.map(\.interval) : [],
                 writes: ConflictQueue.Footprint.writes(of: request.ops))
             attempts.sideEffects = state.sideEffects
+            attempts.timeOfLargeRequest = state.hasPaused ? startedAt.map { TimeAmount(Instant.now - $0) } : nil
             if queue.blocks(attempts.footprint, seniority: attempts.seniority ?? .max) {
                 attempts.seniority = attempts.seniority ?? next
                 attempts.reader = reads.plugins[0]

@@ -11,6 +11,8 @@ final class Attempts {
     private static let maxMargin = TimeAmount.milliseconds(250)
     private static let shortestReservation = TimeAmount.milliseconds(20)
     private static let maxDoublings: UInt64 = 6
+    /// After two losses all writers wait for a request. If it loses again, it takes longer than they are willing to wait.
+    private static let maxLossesOfLargeRequest: UInt64 = 3
 
     let deadline: NIODeadline
     /// How many of its entries have had a conflict.
@@ -23,6 +25,8 @@ final class Attempts {
     var sideEffects = SideEffects()
     /// The plugin whose reads are the reason to wait.
     var reader = ""
+    /// How long its last evaluation took, if that was long enough to pause.
+    var timeOfLargeRequest: TimeAmount?
 
     init(until deadline: NIODeadline) { self.deadline = deadline }
 
@@ -37,7 +41,8 @@ final class Attempts {
     ///
     /// - Parameter roundTrip: how long an entry of this member takes, which depends on its distance from the leader.
     func reservationMilliseconds(roundTrip: TimeAmount) -> UInt64 {
-        UInt64(Duration(max(Self.shortestReservation, roundTrip * 2)).wholeMilliseconds)
+        UInt64(
+            Duration(max(Self.shortestReservation, (roundTrip + (timeOfLargeRequest ?? .zero)) * 2)).wholeMilliseconds)
             << min(losses, Self.maxDoublings)
     }
 
@@ -48,6 +53,14 @@ final class Attempts {
         reader = plugin
         needsAppliedState = false
         footprint.settled = []
+    }
+
+    /// Set if a large request had better give up.
+    var hopelessness: RPCStatus? {
+        guard timeOfLargeRequest != nil, losses >= Self.maxLossesOfLargeRequest else { return nil }
+        return RPCStatus(
+            .aborted, plugin: reader,
+            "the keys kept changing while its rules judged them; nothing is written, so delete fewer keys at once")
     }
 
     var timeout: RPCStatus {

@@ -35,6 +35,8 @@ package final class HookState {
     var start = Position.first
     /// What a suspended hook keeps for its next run.
     package var replay: HookReplay?
+    /// Whether rules have had so many changes to judge that they have let other requests run.
+    package internal(set) var hasPaused = false
 
     // MARK: What they have found
 

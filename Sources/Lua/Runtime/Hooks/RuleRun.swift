@@ -75,6 +75,7 @@ struct RuleRun {
                         changes: changes, next: next, editedOps: scope.isChanged ? scope.request.ops : nil,
                         notes: scope.notes, requestWrites: scope.rules.requestWrites))
                 scope.notes.isPaused = true
+                scope.state.hasPaused = true
                 return .stopped
             }
             let result = try judge(changes[next])
