@@ -5,7 +5,7 @@ import re
 import pytest
 
 from harness import ROOT, SERVER_BINARY, Server, eventually, run
-from log_collectors import PAGE, ROWS, Collector
+from log_collectors import FILES, ROWS, Collector
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.long, pytest.mark.timeout(1500)]
 
@@ -13,9 +13,9 @@ pytestmark = [pytest.mark.moonraft, pytest.mark.long, pytest.mark.timeout(1500)]
 VALUES = ["10.1.2.3/24", "2026-01-05", "90s", 'a "quote", a \\ and a\nline break', "größer 🌙", '{"a": 1}', "", "\x01"]
 
 
-def test_the_page_names_the_pinned_versions():
+def test_the_files_name_the_pinned_versions():
     pins = re.findall(r"^(\w+)==(.*)", (ROOT / "scripts/receivers-requirements.txt").read_text(), re.M)
-    assert all("### %s %s\n" % (name.title(), version) in PAGE for name, version in pins)
+    assert all(FILES[name.title()].startswith("# %s %s\n" % (name.title(), version)) for name, version in pins)
     assert {receiver for receiver, _, _ in ROWS} == {"Fluent Bit", "Tenzir", "Rotel"}
 
 

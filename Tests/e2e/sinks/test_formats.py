@@ -15,6 +15,17 @@ from remote_sinks import started
 
 pytestmark = pytest.mark.moonraft
 
+EXAMPLE_TEST = """
+test("a record that the receiver names is rejected", function(t)
+  local p = t.plugin{ config = { url = "http://127.0.0.1/" } }
+  p:audit{ rpc = "put", ops = { { kind = "put", key = "/a" } } }
+  local body = p:encode("webhook")
+  local id = json.decode(body).logs[1].id
+  local verdicts, reasons = p:judge("webhook", { status = 200, body = json.encode{ failed = { [id] = "too old" } } })
+  t.equal({ verdicts[1], reasons[1] }, { "rejected", "too old" })
+end)
+"""
+
 
 def install_example(directory, url):
     """Writes the files of docs/plugins/formats.md as printed."""
@@ -23,6 +34,8 @@ def install_example(directory, url):
 
 def test_the_example_passes_its_test(tmp_path):
     install_example(tmp_path, "")
+    (tmp_path / "plugins/acme/tests").mkdir()
+    (tmp_path / "plugins/acme/tests/format_test.lua").write_text(EXAMPLE_TEST)
     for command in ("check", "test"):
         run([SERVER_BINARY, "plugin", command, tmp_path / "plugins/acme"])
 

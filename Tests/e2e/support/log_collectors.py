@@ -1,4 +1,4 @@
-"""Fluent Bit, Tenzir and Rotel, as docs/plugins/log-stores.md prints their configurations. The first use installs them."""
+"""Fluent Bit, Tenzir and Rotel, with the configurations in deploy/collectors. The first use installs them."""
 
 import functools
 import json
@@ -12,9 +12,12 @@ from pathlib import Path
 
 from harness import ROOT, eventually, free_port, run
 
-PAGE = (ROOT / "docs/plugins/log-stores.md").read_text()
-#: The receiver, its input, and the keys of the binding.
-ROWS = re.findall(r"^\| (Fluent Bit|Tenzir|Rotel), `(\S+)` \| (.*) \|$", PAGE, re.M)
+FILES = {receiver: (ROOT / "deploy/collectors" / name).read_text()
+         for receiver, name in {"Fluent Bit": "fluent-bit.conf", "Tenzir": "tenzir.txt", "Rotel": "rotel.txt"}.items()}
+PRINTED = "\n".join(FILES.values())
+#: The receiver, its input, and the keys of the binding, which are in the comment above that input.
+ROWS = [(receiver, name, re.findall("# (.*)", keys)) for receiver, text in FILES.items()
+        for keys, name in re.findall(r"^((?:# \w+ = .*\n)+)(?:\[INPUT\]\n +name +|tenzir ')?(\S+)", text, re.M)]
 
 
 @functools.cache
@@ -25,22 +28,22 @@ def programs():
 
 
 def printed_command(name):
-    return shlex.split(re.search(r"^(tenzir ')?%s .*" % name, PAGE, re.M)[0])
+    return shlex.split(re.search(r"^(tenzir ')?%s .*" % name, PRINTED, re.M)[0])
 
 
 def fluent_bit(name):
     """Tenzir passes the keys of the section to the Fluent Bit inside it."""
-    keys = dict(line.split() for line in re.search(r"^ +name +%s\n((?: .*\n)+)" % name, PAGE, re.M)[1].splitlines())
+    keys = dict(line.split() for line in re.search(r"^ +name +%s\n((?: .*\n)+)" % name, PRINTED, re.M)[1].splitlines())
     return ["tenzir", 'from_fluent_bit "%s", raw=true, options=%s | write_ndjson' % (name, json.dumps(keys))]
 
 
 class Collector:
-    """One row of the table, on free ports. What it has received is in the file `export`."""
+    """One of ROWS, on free ports. What it has received is in the file `export`."""
 
     def __init__(self, directory, receiver, name, keys):
         self.directory, self.export, self.processes = directory, directory / "export.jsonl", []
         self.ports = {port: free_port() for port in ("4318", "5317", "5318", "8088", "9200", "9880")}
-        self.keys = [self.with_free_ports(key) for key in re.findall("`(.*?)`", keys)]
+        self.keys = [self.with_free_ports(key) for key in keys]
         self.commands = [fluent_bit(name) if receiver == "Fluent Bit" else printed_command(name)]
         if receiver == "Rotel":
             self.commands.insert(0, printed_command("accept_otlp"))
