@@ -17,7 +17,22 @@ struct AuditCommand: CommandGroup {
 
 struct AuditVerifyCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "verify", abstract: "Check the hash chain and the signatures of audit files.")
+        commandName: "verify", abstract: "Check the hash chain and the signatures of audit files.",
+        discussion: """
+            Without --strict, the files may be an export of a log store, with one JSON value or message on each line \
+            (`jq -c` does that). The store may put text before a record, wrap it in other JSON as an object or a \
+            string, reorder and add fields, change spaces and escapes, and mix in other lines. A line may have 5 MiB.
+
+            The store must not cut or split a line, remove or rename a field, change the form of `time`, flatten \
+            objects, turn numbers into strings, or add empty columns for the fields that a record lacks. If it does, \
+            let it keep the original line too, and export only that.
+
+            A chain cannot show that its first or last records are missing, or all records of a member. A gap exactly \
+            where a member's id changed looks like the end of one chain and the start of another.
+
+            Two file sinks of one member have the same sequence numbers. Verify them separately, or pass their \
+            directory.
+            """)
 
     @Option(
         name: .customLong("key-file"),

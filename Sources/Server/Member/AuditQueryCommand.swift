@@ -8,7 +8,12 @@ import MoonraftTOML
 import MoonraftText
 
 struct AuditQueryCommand: ParsableCommand {
-    static let configuration = CommandConfiguration(commandName: "query", abstract: "Find audit records.")
+    static let configuration = CommandConfiguration(
+        commandName: "query", abstract: "Find audit records.",
+        discussion: """
+            It also reads rotated and compressed files, and has no time limit. A request appears as "allowed" instead \
+            of "done" if only its record of the stage "decided" exists.
+            """)
 
     /// Without `--last`, a search shows at most this many requests.
     private static let usualRows = 100_000

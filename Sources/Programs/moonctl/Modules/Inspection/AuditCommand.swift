@@ -10,13 +10,23 @@ struct AuditCommand: ClientCommand {
         commandName: "audit", abstract: "Searches the audit records of all members.",
         discussion: """
             It names every gap in the time that it has searched, such as the records of a former member. It fails if a \
-            member could not be searched, or if it finds nothing and there is a gap.
+            member could not be searched, or if it finds nothing and there is a gap. A missing file between two others \
+            is noticed only with the hash chain, and the cluster remembers up to 128 members. With -w json, each gap \
+            is a line after the records, with "type":"gap", member, since, until, lasting (true if the gap is \
+            permanent) and message. `moonctl history` has the same objects in "gaps".
+
+            A request must match all filters. Each member searches from its newest record backwards, for at most 2.5 \
+            s. --writes includes changes of leases, members, alarms, users, plugins and settings. --prefix does not \
+            find keys that were written as hashes or whose lease expired, and always shows records that were too large \
+            to list all their writes. Summaries of lost records are shown unless you pass --id or --rpc.
 
             EXAMPLES:
               # Why was this request rejected?
               moonctl audit --id m2/mjgq3k2x-0.5
               # What has alice changed in the last hour?
               moonctl audit --by alice --writes --since 1h
+              # Failed logins, which have no user
+              moonctl audit --rpc authenticate
               # Rejections below a prefix, as JSON lines
               moonctl audit --prefix /prod/ --refused -w json
             """)

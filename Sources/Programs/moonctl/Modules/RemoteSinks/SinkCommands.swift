@@ -24,6 +24,10 @@ struct SinkCommands: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "status", abstract: "Prints the backlog, its age and the last error of each sink.",
             discussion: """
+                The backlog of a change feed can be larger than shown, because the rest waits in the history. The last \
+                error has the first 512 bytes of the response. Tokens from `url` and `headers` are masked there if \
+                they have four characters, or eight in the path, but a record that the receiver quotes is not.
+
                 EXAMPLES:
                   # Do the audit records arrive?
                   moonctl sink status
@@ -50,7 +54,9 @@ struct SinkCommands: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "test", abstract: "Sends a test record from each member, and prints the responses.",
             discussion: """
-                The record does not wait behind the backlog, and is not sent again.
+                The record does not wait behind the backlog, and is not sent again. It has "type":"test" and no seq. \
+                The test waits at most three seconds for a response. Syslog has no responses, so look for the record \
+                on the server; over UDP, the test succeeds even if no server listens.
 
                 EXAMPLES:
                   # Why does the receiver take nothing?
@@ -105,7 +111,15 @@ struct SinkCommands: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "replay", abstract: "Sends dead letters again, or the records of an orphaned sink.",
             discussion: """
-                The command ends when the records are queued on disk. `sink status` shows how many still wait.
+                The command ends when the records are queued on disk. `sink status` shows how many still wait, but \
+                the metrics do not count them. After a crash, run it again if dead letters are left; some records may \
+                then arrive twice.
+
+                A record that is rejected among accepted ones becomes a dead letter again. If the receiver takes none, \
+                they return to the dead letters after `give_up`, or after ten minutes without that setting.
+
+                A sink that a reload has closed sends its outbox for another 5 s, and is then orphaned. If a sink \
+                keeps its name but cannot use its outbox, the orphan is named NAME.TIME.
 
                 EXAMPLES:
                   # The receiver has been repaired
