@@ -6,7 +6,8 @@ struct RuleCheck {
     private static let maxKeys = 32
     /// Parts of errors that no value can excuse.
     private static let mistakes = [
-        "has no field", "only rule.mutate may", "a rule cannot", "the hook returned a string",
+        "has no field '", "only rule.mutate may edit", "a rule cannot set change.", "a rule cannot replace change.",
+        "a rule cannot change a lease", "the hook returned a string",
     ]
 
     private let store = FakeStore()
@@ -20,11 +21,12 @@ struct RuleCheck {
             let words = RuleLint.words(of: plugin.package)
             let allFields = "{" + words.fields.sorted().map { "\"\($0)\":1" }.joined(separator: ",") + "}"
             let strings = words.strings.sorted().map { Array($0.utf8) }
+            let sides = ["old", "new"].map { RuleLint.names(of: $0, in: plugin.package) }
             let prefixes = Set((plugin.rules ?? []).filter { $0.kind != .observe }.map(\.prefix))
             for prefix in prefixes.sorted(by: { $0.lexicographicallyPrecedes($1) }) {
                 let named = strings.filter { $0.starts(with: prefix) } + strings.map { prefix + $0 }
                 for key in [prefix + "key".utf8] + named.filter({ !$0.isEmpty }).prefix(maxKeys) {
-                    for value in ["{}", allFields] { try check.change(key, Array(value.utf8)) }
+                    for value in ["{}", allFields] { try check.change(key, Array(value.utf8), sides) }
                 }
             }
         }
@@ -32,19 +34,22 @@ struct RuleCheck {
 
     private init(_ set: PluginSet) { chain = HookChain(set, storeView: store, isDryRun: true) }
 
-    private func change(_ key: [UInt8], _ value: [UInt8]) throws(PluginError) {
+    /// - Parameter sides: the names of `old`, and those of `new`.
+    private func change(_ key: [UInt8], _ value: [UInt8], _ sides: [[String]]) throws(PluginError) {
         let put = PluginRequest(rpc: .put, ops: [PluginOp(kind: .put, key: key, value: value)])
         let inCreate = error(in: put)
         store.put(key, value)
         let inUpdate = error(in: put)
         let inDelete = error(in: PluginRequest(rpc: .deleteRange, ops: [PluginOp(kind: .deleteRange, key: key)]))
         store.delete(key)
-        for (found, side) in [(inCreate, "old"), (inDelete, "new")] {
+        for (found, names) in zip([inCreate, inDelete], sides) {
             guard let found else { continue }
             if Self.mistakes.contains(where: found.contains) { throw PluginError(message: found) }
-            // An error that an update has too is due to the invented value.
-            if found != inUpdate, found.contains("attempt to index a nil value") {
-                throw PluginError(message: "\(found); \(RuleLint.advice(about: side))")
+            // Any other nil is due to the invented value, or to the empty store.
+            if found != inUpdate, found.contains("attempt to index a nil value"),
+                names.contains(where: { found.hasSuffix(" '\($0)')") })
+            {
+                throw PluginError(message: "\(found); \(RuleLint.advice(about: names[0]))")
             }
         }
     }

@@ -376,6 +376,20 @@ def test_an_expiry_keeps_the_writes_for_its_other_keys_and_says_why_it_has_lost_
     eventually(lambda: client.get(b"/gone/k/b"), 30)
     assert client.get(b"/k/a") is None
     eventually(lambda: "keys end without its writes: plugin closed: it is closed" in errors(client), 30)
+    assert "its rule cannot reject an expiry (it stays)" in errors(client)
+
+
+def test_an_observer_reports_the_changes_that_a_compaction_has_taken_from_it(start, plugins):
+    client = start(watcher='rule.observe("/t/", function() error("not yet") end)')
+    client.put(b"/t/a", b"1")
+    eventually(lambda: "not yet" in errors(client))
+    for value in b"2", b"3":
+        client.put(b"/t/a", value)
+    client.compact(client.put(b"/other").header.revision, physical=True)
+    client.member.terminate()
+    (plugins.folder / "watcher.lua").write_text('rule.observe("/t/", function() end)')
+    client.member.start()
+    eventually(lambda: "rule.observe has missed revisions: from " in errors(client), 30)
 
 
 @pytest.mark.parametrize("failure_in_lua, shown", [('error("not yet")', "not yet"), ('return false, "not yet"', "has returned false (not yet)")])
@@ -455,6 +469,12 @@ def test_the_check_names_the_mistake_in_a_file(plugins, code, problem):
     assert status != 0 and problem in output, output
 
 
-def test_the_check_accepts_a_rule_that_knows_which_side_is_there(plugins):
-    status, output = check(plugins, 'rule.validate("/a/", function(c) if not c.new then return c.old.value ~= "x" end end)')
+@pytest.mark.parametrize("body", [
+    'if not c.new then return c.old.value ~= "x" end',
+    'if not c.new then return c.old.json.status.phase == "done" end',
+    'if not c.old then return kv.get("/limits").value ~= "" end',
+    'if c.new then assert(c.new.json.name == "x", "the document has no field name") end',
+])
+def test_the_check_accepts_a_rule_that_knows_which_side_is_there(plugins, body):
+    status, output = check(plugins, 'rule.validate("/a/", function(c) %s end)' % body)
     assert status == 0 and 'rule.validate "/a/"' in output, output

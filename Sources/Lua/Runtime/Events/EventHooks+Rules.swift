@@ -6,6 +6,12 @@ extension EventHooks {
         let rules = try vm.rules(for: .onEvent).items
         let start = moonraft_monotonic_nanoseconds()
         defer { vm.lastNanoseconds = moonraft_monotonic_nanoseconds() - start }
+        for gap in events where gap.type == "gap" {
+            let details = gap.fields.map { "\($0.0) \($0.1.described)" }.joined(separator: ", ")
+            scope.report(
+                PluginVM.Failure(kind: .step, message: "rule.observe has missed revisions: \(details)"), of: .onEvent,
+                vm.plugin)
+        }
         // A plugin may have replaced the client's write in the same revision.
         var later: Set<[UInt8]> = []
         var revision: Int64?

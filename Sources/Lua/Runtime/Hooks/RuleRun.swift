@@ -112,7 +112,13 @@ struct RuleRun {
         scope.rules.change = ShownChange(change: change, new: isPut ? .written : .missing, cause: cause)
         let result = try askRules(about: change.key)
         // The key ends in any case, and the writes that rules add for the other keys must not be lost.
-        if case .rejected = result, cause == .lease, scope.request.isForced { return .accepted }
+        if case .rejected = result, cause == .lease, scope.request.isForced {
+            if !scope.isDryRun, plugin.mode == .enforce {
+                plugin.shared.failed(hook, .step)
+                plugin.missedEnd("its rule cannot reject an expiry (\(scope.logged(vm.reason)))")
+            }
+            return .accepted
+        }
         guard case .accepted = result, hook == .admitValidate, isPut, try scope.lease(of: .written, for: plugin) != 0
         else { return result }
 

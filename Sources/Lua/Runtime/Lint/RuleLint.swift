@@ -11,6 +11,15 @@ package enum RuleLint {
         return (Set(fields.map(\.1.text)), Set(tokens.filter { $0.kind == .text }.map(\.text)))
     }
 
+    /// The names under which the code has a side of a change: its own, and those of variables such as `local was = change.old`.
+    package static func names(of side: String, in package: PluginPackage) -> [String] {
+        let words = package.code.flatMap { LuaLexer.tokens($0.lua) }.map { $0.kind == .text ? "\"" : $0.text }
+        return [side]
+            + words.indices.dropLast(5).filter {
+                words[$0 + 1] == "=" && words[($0 + 3)...($0 + 4)] == [".", side] && words[$0 + 5] != "."
+            }.map { words[$0] }
+    }
+
     static func errors(in source: LuaSource) -> [LuaLintError] {
         let words = source.tokens.map { $0.kind == .text ? "\"" : $0.text }
         // rule.validate(PREFIX, function(change)
