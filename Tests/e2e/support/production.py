@@ -17,6 +17,7 @@ from harness import ROOT, Server, eventually, moonctl_binary, run, start_all
 from receivers import Webhook
 
 #: Every plugin evaluates requests to all keys, but rejects only below /policy/, which the main suites do not use.
+#: A debug build on a slow machine needs more than the default time for the quotas of 128 puts.
 BINDINGS = """
 [[plugin]]
 name = "index"
@@ -32,6 +33,7 @@ config.rules = [{{ prefix = "", max_depth = 1000 }}, {{ prefix = "/policy/json/"
 
 [[plugin]]
 name = "quota"
+budget = {{ time = "1s" }}
 config.rules = [{{ prefix = "", keys = 1000000 }}, {{ prefix = "/policy/few/", keys = 2 }}]
 
 [[plugin]]

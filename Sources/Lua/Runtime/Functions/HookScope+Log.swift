@@ -54,9 +54,9 @@ extension HookScope {
         var found = SecretText(text)
         guard findSecrets(in: &found) else { return Array("<value>".utf8) }
         // Messages name keys, and the value of an index entry is such a key.
-        let keys = Set(request.ops.map { HashedKey(bytes: $0.key) })
-        for op in request.ops where op.value.count >= Self.shortestValue && !keys.contains(HashedKey(bytes: op.value)) {
-            found.find(op.value)
+        lazy var keys = Set(request.ops.map { HashedKey(bytes: $0.key) })
+        for op in request.ops where op.value.count >= Self.shortestValue && found.has(op.value) {
+            if !keys.contains(HashedKey(bytes: op.value)) { found.find(op.value) }
         }
         for i in eventValues.indices where eventValues[i].count >= Self.shortestValue { found.find(eventValues[i]) }
         return found.replaced ?? text

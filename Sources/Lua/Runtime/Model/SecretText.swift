@@ -78,6 +78,11 @@ struct SecretText {
         for part in parts where part.count >= shortest { mark(part) }
     }
 
+    /// Whether ``find(_:)`` would find anything.
+    func has(_ value: [UInt8]) -> Bool {
+        Self.position(of: value, min(value.count, Self.significantBytes), in: text, from: 0) != nil
+    }
+
     /// Finds the value as a whole, or its beginning.
     mutating func find(_ value: [UInt8]) {
         let head = min(value.count, Self.significantBytes)
