@@ -3,7 +3,8 @@ import PackageDescription
 
 /// What the interface of modules imports. Each module may import these targets too.
 let kitDependencies: [Target.Dependency] = [
-    "MoonraftAPI", "MoonraftAdminWire", "MoonraftBase", "MoonraftFormats", "MoonraftMetrics", "MoonraftNode",
+    "MoonraftAPI", "MoonraftAdminWire", "MoonraftBase", "MoonraftFormats", "MoonraftMVCC", "MoonraftMetrics",
+    "MoonraftNode",
     "MoonraftPeering", "MoonraftPluginHost", "MoonraftPluginRuntime", "MoonraftReplica", "MoonraftSettings",
     "MoonraftStateMachine", "MoonraftTLS", "MoonraftThreads", "MoonraftWire", argumentParser, logging, nio, protobuf,
 ]
@@ -14,13 +15,13 @@ let modules = [
         "Archive",
         [
             "CMoonraftCurl", "CMoonraftSupport", "CMoonraftZstd", "MoonraftBolt", "MoonraftCryptography",
-            "MoonraftDisk", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftMember", "MoonraftProgress", "MoonraftRaftCore",
+            "MoonraftDisk", "MoonraftKVCodec", "MoonraftMember", "MoonraftProgress", "MoonraftRaftCore",
             "MoonraftSnapshots", "MoonraftStorage", "MoonraftTOML", "MoonraftText", "MoonraftUpgrade",
         ], exclude: ["archive.proto"]),
     module(
         "Migration",
         [
-            "CMoonraftSupport", "MoonraftBolt", "MoonraftDisk", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftProgress",
+            "CMoonraftSupport", "MoonraftBolt", "MoonraftDisk", "MoonraftKVCodec", "MoonraftProgress",
             "MoonraftRaftCore", "MoonraftSnapshots", "MoonraftText",
         ]),
     module(
@@ -36,7 +37,7 @@ let modules = [
         embedsFiles: true),
     module(
         "Inspection",
-        ["MoonraftAuditSearch", "MoonraftAuditView", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftRPC", "MoonraftText"],
+        ["MoonraftAuditSearch", "MoonraftAuditView", "MoonraftKVCodec", "MoonraftRPC", "MoonraftText"],
         exclude: ["auditors.proto"]),
     module(
         "RemoteSinks",
@@ -54,7 +55,7 @@ let modules = [
     module(
         "Doctor",
         [
-            "MoonraftCryptography", "MoonraftDisk", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftProgress",
+            "MoonraftCryptography", "MoonraftDisk", "MoonraftKVCodec", "MoonraftProgress",
             "MoonraftRPC", "MoonraftRaftCore", "MoonraftText", deque,
         ]),
     module(

@@ -95,7 +95,8 @@ private func auditor(
 
     @Test func requestsAreNumberedInBase36() throws {
         try withNode(plugin: auditor("r.id")) { served in
-            let ids = try served.onLoop { loop in (0..<1300).compactMap { _ in loop.path.gate?.outbox.nextRequestID() }
+            let ids = try served.onLoop { loop in
+                (0..<1300).compactMap { _ in loop.path.gate.map { $0.outbox.requestID($0.outbox.nextRequestNumber()) } }
             }
             let start = try served.engine().startID
             #expect(ids == (1...1300).map { "\(start)-0.\(String($0, radix: 36))" })

@@ -50,7 +50,8 @@ import Testing
         var position = FeedPosition(revision: 2)
         var batches: [[String]] = []
         while position.revision <= source.published, batches.count < 20 {
-            let batch = source.read(from: position, limit: limit) { !$0.elementsEqual(key.utf8) }
+            let batch = source.read(
+                from: position, FeedRequest(limit: limit, hasOldValues: false) { !$0.elementsEqual(key.utf8) })
             batches.append(batch.events.map(\.id))
             position = batch.next
         }
@@ -88,12 +89,14 @@ import Testing
             #expect(served.call(.compact, Encoded.compaction(4)) == .ok)
             let source = FeedSource(node: served.node) { fatalError($0) }
             source.skip(through: 5)
-            let lost = source.read(from: FeedPosition(revision: 2), limit: 9) { _ in true }
+            let all = FeedRequest(limit: 9, hasOldValues: true) { _ in true }
+            let lost = source.read(from: FeedPosition(revision: 2), all)
             #expect(lost.gap == 2...3 && lost.events.isEmpty && lost.next == FeedPosition(revision: 4))
-            let event = try #require(source.read(from: lost.next, limit: 9) { _ in true }.events.first)
+            let event = try #require(source.read(from: lost.next, all).events.first)
             let pair = PluginKeyValue(
                 key: Array("k".utf8), value: Array("b".utf8), createRevision: 3, modRevision: 4, version: 2, lease: 7)
-            #expect(event.type == "put" && event.keyValue == pair && event.reason == "unknown")
+            #expect(event.type == "put" && event.keyValue == pair && event.reason == "client")
+            #expect(event.old != nil && event.old?.pair == nil, "its old value is compacted")
             #expect(
                 event.source == "\(String(served.node.clusterID, radix: 16))/\(served.node.memberID)"
             )
@@ -155,7 +158,7 @@ import Testing
             try served.rebind("mode = \"off\"")
             #expect(served.write("missed") == .ok)
             try served.rebind("")
-            #expect(Array(served.lines("events", count: 5).dropFirst(4)) == ["put missed 4.0 unknown"])
+            #expect(Array(served.lines("events", count: 5).dropFirst(4)) == ["put missed 4.0 client"])
             try served.rebind("id = \"new\"\n[plugin.match]\nprefixes = [\"m\"]")
             #expect(served.write("other") == .ok && served.write("mine") == .ok)
             #expect(Array(served.lines("events", count: 6).dropFirst(5)) == ["put mine 6.0 client"])

@@ -132,7 +132,7 @@ private struct RandomRun {
                 #expect(store.transactionRevision == model.transactionRevision)
             }
             let expected = model.commit()
-            let batch = store.commit(reason: .client)
+            let batch = store.commit()
             #expect(batch.map { events($0) } == expected, "seed \(seed)")
             if let batch { #expect(batch.revision == model.current) }
             #expect(store.currentRevision == model.current)
@@ -403,6 +403,12 @@ private struct RandomRun {
         store.index.checked()
     }
 
+    private func versions(_ key: [UInt8], _ end: [UInt8], before: Revision, limit: Int) -> [KeyVersion]? {
+        let revisions = Revision(main: 0, sub: 0)..<before
+        return try? store.changes(key: key, rangeEnd: end, in: revisions, limit: limit, reader: records.reader())
+            .map(\.version)
+    }
+
     func checkStatistics() {
         let live = model.live([0], [0], at: .max)
         #expect(store.keyCount == live.count)
@@ -421,9 +427,14 @@ private struct RandomRun {
         for key in keys.prefix(5) {
             let expected = model.history(key)
             for before in [.max] + expected.prefix(2).map(\.revision.main) {
-                let found = key.withUnsafeBytes { store.versions(of: $0, before: before, limit: 4) }
+                let found = versions(key, [], before: Revision(main: before, sub: 0), limit: 4)
                 #expect(found == Array(expected.filter { $0.revision.main < before }.prefix(4)), "seed \(seed)")
             }
+        }
+        let all = model.versions.keys.flatMap(model.history).sorted { $0.revision > $1.revision }
+        for before in [Revision(main: .max, sub: 0)] + all.prefix(9).suffix(2).map(\.revision) {
+            let expected = all.filter { $0.revision < before }.prefix(7)
+            #expect(versions([], [0], before: before, limit: 7) == Array(expected), "seed \(seed)")
         }
         var tree = UsageTree(prefix: [], separator: 0x2F, depth: 2, limit: 3)
         store.measure(key: [], rangeEnd: [0], into: &tree)

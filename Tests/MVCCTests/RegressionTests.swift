@@ -30,7 +30,7 @@ import Testing
         for step in 0..<3 {
             store.begin(reader: reader)
             if step == 1 { store.delete(bytes("k")) } else { store.put(bytes("k"), bytes("\(step)")) }
-            store.commit(reason: .client)
+            store.commit()
         }
         store.endBatch()
         func expectAll() throws {
@@ -345,7 +345,7 @@ import Testing
         #expect(inside == outside)
         store.put(bytes("c"), bytes("3"))
         #expect(view.revision == 4)
-        store.commit(reason: .client)
+        store.commit()
         store.endBatch()
     }
 }

@@ -136,9 +136,10 @@ extension MVCCStore {
     ) rethrows -> EventBatch? {
         beginBatch()
         defer { endBatch() }
+        attribute(to: [reason.rawValue], isKept: false)
         begin(reader: records.reader())
         try body(self)
-        return commit(reason: reason)
+        return commit()
     }
 
     @discardableResult

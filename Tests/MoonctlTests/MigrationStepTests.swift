@@ -236,7 +236,9 @@ import Testing
 @Suite struct CopyReportTests {
     @Test func aVersionWithoutATimeIsNotDatedTo1970() {
         let history = Moonraftpb_HistoryResponse.with { $0.versions = [.with { $0.revision = 4 }] }
-        #expect(history.table().rows[0][1] == "unknown")
+        #expect(
+            HistoryReport(history, showsKeys: false, showsDiffs: false, isFromArchive: false).table().rows[0][1]
+                == "unknown")
     }
 
     @Test(arguments: [(true, "40"), (false, "56")])

@@ -28,7 +28,7 @@ import Testing
         defer { store.endBatch() }
         store.begin(reader: NoRecords())
         [UInt8(1)].withUnsafeBytes { key in value.withUnsafeBytes { _ = store.put(key: key, value: $0, lease: 0) } }
-        let batch = store.commit(reason: .client)
+        let batch = store.commit()
         return .revision(try #require(batch))
     }
 

@@ -26,7 +26,7 @@ private func batches(_ count: Int) -> [NodeEvent] {
         store.beginBatch()
         store.begin(reader: reader)
         key.withUnsafeBytes { key in _ = store.put(key: key, value: key, lease: 0) }
-        if let batch = store.commit(reason: .client) { events.append(.revision(batch)) }
+        if let batch = store.commit() { events.append(.revision(batch)) }
         store.endBatch()
     }
     return events

@@ -46,7 +46,7 @@ import Testing
 
     @Test func aKeyCannotImitateTheFieldsOfARecord() throws {
         let event = HookEvent.change("delete", Array(#"","data":\"#.utf8))
-        let json = #"{"key":"\",\"data\":\\","reason":"txn","revision":9,"type":"delete"}"#
+        let json = #"{"key":"\",\"data\":\\","cause":"client","reason":"txn","revision":9,"type":"delete"}"#
         #expect(try field("json", of: event) == json)
         #expect(try field("event", of: event).hasSuffix(#""data":\#(json)}"#))
         #expect(try field("time", of: event) == "1970-01-01T00:00:01.500000Z")

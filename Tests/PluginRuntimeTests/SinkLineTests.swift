@@ -31,8 +31,8 @@ import Testing
         #expect(
             sinks.lines.lines == [
                 #"{"cause":"client","create_revision":4,"id":"9.1","key":"/k","lease":7,"mod_revision":9,"#
-                    + #""reason":"txn","revision":9,"source":"c1/d2","sub":1,"time":1.5,"type":"put","value":"v","version":3}"#,
-                #"{"cause":"client","id":"9.1","key":"/k","mod_revision":9,"reason":"txn","revision":9,"#
+                    + #""cause":"client","reason":"txn","revision":9,"source":"c1/d2","sub":1,"time":1.5,"type":"put","value":"v","version":3}"#,
+                #"{"cause":"client","id":"9.1","key":"/k","mod_revision":9,"cause":"client","reason":"txn","revision":9,"#
                     + #""source":"c1/d2","sub":1,"time":1.5,"type":"delete"}"#,
             ])
     }
@@ -118,11 +118,11 @@ import Testing
             .change("put", Array("/s1".utf8)), gap,
         ]
         #expect(hooks.deliver(batch, to: 0).isTaken)
-        let middle = #""lease":"0000000000000007","reason":"txn","revision":9,"type":"put""#
+        let middle = #""lease":"0000000000000007","cause":"client","reason":"txn","revision":9,"type":"put""#
         #expect(
             sinks.lines.lines == [
                 #"{"create_revision":4,"key":"/k",\#(middle),"value":"v","version":3}"#,
-                #"{"key":"/k","reason":"txn","revision":9,"type":"delete"}"#,
+                #"{"key":"/k","cause":"client","reason":"txn","revision":9,"type":"delete"}"#,
                 #"{"create_revision":4,"key_b64":"/w==",\#(middle),"value_b64":"/g==","version":3}"#,
                 #"{"create_revision":4,"key":"/s1",\#(middle),"version":3}"#,
                 #"{"from":5,"reason":"compacted","revision":8,"to":6,"type":"gap"}"#,
@@ -140,7 +140,7 @@ import Testing
             sinks.lines.lines == [
                 #"{"specversion":"1.0","id":"9.1","source":"moonraft/c1","type":"moonraft.put","subject":"/k","#
                     + #""time":"1970-01-01T00:00:01.500000Z","datacontenttype":"application/json","data":"#
-                    + #"{"create_revision":4,"key":"/k","lease":"0000000000000007","reason":"txn","revision":9,"type":"put","#
+                    + #"{"create_revision":4,"key":"/k","lease":"0000000000000007","cause":"client","reason":"txn","revision":9,"type":"put","#
                     + #""version":3}}"#
             ])
         #expect(hooks.deliveries(0).map(\.name) == ["out"])

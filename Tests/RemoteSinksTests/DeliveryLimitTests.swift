@@ -114,14 +114,15 @@ import Testing
         }
     }
 
-    @Test func onlyLinesThatACrashWouldLoseHoldBackAFeed() {
+    @Test func onlyLinesThatACrashWouldLoseCanBeCleared() {
         for isVolatile in [true, false] {
             let delivery = SinkDelivery(name: "out", isVolatile: isVolatile)
             delivery.update { $0.accepted = 2 }
-            #expect(SinkTicket([delivery]).isSettled == !isVolatile)
+            let ticket = SinkTicket([delivery])
+            #expect(!ticket.isSettled)
             delivery.onClear { [weak delivery] in delivery?.update { $0.settled = 2 } }
             delivery.clear()
-            #expect(delivery.state.waiting == (isVolatile ? 0 : 2))
+            #expect(delivery.state.waiting == (isVolatile ? 0 : 2) && ticket.isSettled == isVolatile)
         }
     }
 

@@ -335,7 +335,7 @@ extension Cluster {
         store.beginBatch()
         store.begin(reader: BackendStateRecordReader(try #require(members[id]?.member.backend)))
         Array("stray".utf8).withUnsafeBytes { _ = store.put(key: $0, value: $0, lease: 0) }
-        store.commit(reason: .client)
+        store.commit()
         store.endBatch()
     }
 

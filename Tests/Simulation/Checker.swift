@@ -38,6 +38,7 @@ final class Checker {
     /// The commands of clients, by operation, with the caller and the activation of plugins in them.
     var asked: [UInt64: (kind: Operation.Kind, caller: Caller?, activation: UInt64)] = [:]
     private var auth = AuthModel()
+    var authors = AuthorModel()
     private var expectations: [LogIndex: AuthModel.Expectation] = [:]
 
     /// The activation of plugins that is current after the last applied entry.
@@ -343,7 +344,9 @@ final class Checker {
     }
 
     private func firstApplied(_ entry: AppliedEntry) {
-        if let operation = known[Position(index: entry.index, term: entry.term)]?.operation {
+        let operation = known[Position(index: entry.index, term: entry.term)]?.operation
+        if let problem = authors.note(entry, of: operation) { fail(problem) }
+        if let operation {
             if let other = placed[operation], other != entry.index {
                 fail("operation \(operation) was applied at \(other) and at \(entry.index)")
             }

@@ -91,6 +91,9 @@ extension Simulation {
         if let revision = effects.restoredRevision { restored(revision, member, process) }
         for applied in effects.applied {
             strict?.applied(applied, by: member.id)
+            if applied.index.isMultiple(of: 64), let problem = strict?.authors.check(member.backend.state) {
+                checker.fail("member \(member.id): \(problem)")
+            }
             checkFeatureLevel(for: applied, in: process.replica.machine)
             trace.note(now, 3, member.id.rawValue, applied.index, applied.term)
             if let batch = applied.result.events { publish(batch, member, process) }

@@ -199,7 +199,7 @@ extension Simulation {
 extension StateMachineConfiguration {
     fileprivate static func simulated(isPreviousRelease: Bool) -> StateMachineConfiguration {
         var configuration = StateMachineConfiguration()
-        if !isPreviousRelease { configuration.supportedFeatureLevel = .next }
+        configuration.supportedFeatureLevel = isPreviousRelease ? .oldest : .next
         configuration.commandLevels = [.roleDelete: .next]
         // Short enough that leases of a few seconds get checkpoints.
         configuration.leaseCheckpointIntervalMilliseconds = 1_500

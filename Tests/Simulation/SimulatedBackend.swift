@@ -11,8 +11,10 @@ final class BackendRecord: Sendable {
     let isTombstone: Bool
     // Unsafe: nothing writes to them after `init`.
     nonisolated(unsafe) let bytes: UnsafeRawBufferPointer
+    let author: [UInt8]
 
-    init(_ revision: Revision, _ isTombstone: Bool, _ source: UnsafeRawBufferPointer) {
+    init(_ revision: Revision, _ isTombstone: Bool, _ source: UnsafeRawBufferPointer, author: [UInt8]) {
+        self.author = author
         self.revision = revision
         self.isTombstone = isTombstone
         let copy = UnsafeMutableRawBufferPointer.allocate(byteCount: source.count, alignment: 1)
@@ -54,7 +56,9 @@ struct BackendState: StateReader, Sendable {
     /// Applies one transaction: first the records, then the deletions, then the buckets.
     mutating func apply(_ commit: PendingCommit) {
         var added: [BackendRecord] = []
-        commit.records?.forEach { added.append(BackendRecord($0, $1, $2)) }
+        commit.records?.forEach {
+            added.append(BackendRecord($0, $1, $2, author: Array(PendingRecords.author(of: $2))))
+        }
         records += added
         if !commit.deletedRevisions.isEmpty {
             let gone = Set(commit.deletedRevisions)
@@ -75,7 +79,9 @@ struct BackendState: StateReader, Sendable {
         guard let first = records.first else { return }
         var bytes = [UInt8](first.bytes)
         bytes[bytes.count - 1] ^= 2
-        records[0] = bytes.withUnsafeBytes { BackendRecord(first.revision, first.isTombstone, $0) }
+        records[0] = bytes.withUnsafeBytes {
+            BackendRecord(first.revision, first.isTombstone, $0, author: first.author)
+        }
         wrongRecord = first.revision
     }
 

@@ -54,7 +54,12 @@ extension Simulation {
             // The plugins that the member has at this moment evaluate the request.
             let activation = member.process?.replica.machine.plugins.activation ?? 0
             checker.asked[number] = (kind, caller, activation)
-            let evaluated = Command.evaluated(command, under: activation)
+            var evaluated = Command.evaluated(command, under: activation)
+            if Command.kind(of: command)?.writesKeys == true {
+                let level = member.process?.replica.machine.featureLevel ?? .oldest
+                let signature = checker.authors.sign(number, mustBeKept: level >= .release09)
+                evaluated = Command.signing(evaluated, with: signature)
+            }
             return post(.propose(Proposal(entry: evaluated, waiter: waiter { .applied($0) })), to: member)
         }
         switch kind {

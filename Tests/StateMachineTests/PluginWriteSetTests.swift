@@ -24,7 +24,7 @@ private func put(_ key: String, _ value: String = "", lease: Int64 = 0) -> [UInt
         machine.put("old", "1")
         let result = machine.apply(put("a", "1")) { $0.writes = [added("b", "2"), added("old", nil)] }
         #expect(try machine.pairs() == "[a=1(c3 m3 v1) b=2(c3 m3 v1)]")
-        #expect((0..<3).map { result.events?.author(of: $0) } == [nil, "p", "p"])
+        #expect((0..<3).map { result.events?.plugin(of: $0) } == [nil, "p", "p"])
         #expect(result.body.isEmpty)
     }
 

@@ -137,12 +137,10 @@ import Testing
         try walk()
     }
 
-    @Test func theKeyOfARecordSurvivesAnySingleFlippedBit() throws {
+    @Test(arguments: [[], [2, 3, 0, 7, 7]]) func theKeyOfARecordSurvivesAnySingleFlippedBit(envelope: [UInt8]) throws {
         let record = Self.record(50)
-        var stored = [UInt8](repeating: 0, count: record.count + 8)
-        record.withUnsafeBytes { value in
-            stored.withUnsafeMutableBytes { RecordChecksum.write(value, .key, seed: 5, to: $0) }
-        }
+        var stored = envelope + record + [UInt8](repeating: 0, count: 8)
+        stored.withUnsafeMutableBytes { RecordChecksum.seal($0, .key, seed: 5) }
         for bit in 0..<stored.count * 8 {
             var damaged = stored
             damaged[bit / 8] ^= 1 << (bit % 8)

@@ -52,6 +52,37 @@ import Testing
         #expect(compressed == expected)
     }
 
+    @Test(arguments: [true, false]) func authorsStayWithTheirRecordsAndOutOfThem(compression: Bool) throws {
+        let backend = try open(compression: compression)
+        let authors = records.indices.map { [UInt8](repeating: UInt8($0), count: $0 % 3 * 100) }
+        #expect(try BackendCheck(backend).file.formatVersion() == 5)
+        try backend.update { transaction throws(BackendError) in
+            for (position, record) in records.enumerated() {
+                let key = StoredRecords.key(Int64(position + 2))
+                let bytes = key + record + authors[position]
+                try bytes.withUnsafeBufferPointer { all throws(BackendError) in
+                    func part(_ slice: Slice<UnsafeBufferPointer<UInt8>>) -> UnsafeRawBufferPointer {
+                        UnsafeRawBufferPointer(UnsafeBufferPointer(rebasing: slice))
+                    }
+                    try transaction.put(
+                        .key, key: part(all.prefix(key.count)), value: part(all[key.count..<key.count + record.count]),
+                        author: part(all.suffix(authors[position].count)), append: true)
+                }
+            }
+        }
+        try rebuild(backend)
+        #expect(try scanned(backend) == records && BackendCheck(backend).file.formatVersion() == 6)
+        let reader = try backend.makeReader()
+        try reader.renew()
+        defer { reader.reset() }
+        var found: [[UInt8]] = []
+        try reader.scan(.key) { _, _ in
+            found.append(Array(reader.author))
+            return true
+        }
+        #expect(found == authors)
+    }
+
     @Test func aTransactionThatHasNoTimeLeftEndsOnlyItsOwnCompression() throws {
         let backend = try open()
         let records = (2...5).map { StoredRecords.record($0, value: StoredRecords.text(3_000)) }

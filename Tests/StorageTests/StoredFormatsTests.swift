@@ -58,7 +58,7 @@ import Testing
     }
 
     @Test func soIsADatabaseWithoutItsLog() throws {
-        try writeDatabase(version: 6)
+        try writeDatabase(version: 7)
         try expectRefusal("a later release")
     }
 

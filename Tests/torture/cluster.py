@@ -40,6 +40,7 @@ class Member(MemberProcess):
         self.frozen, self.client = False, Client(self.address)
         #: The value of --initial-cluster, if it differs from that of the initial members.
         self.initial = None
+        self.own_flags = ()
         self.disk = faultfs.Control(self.directory / "faultfs") if cluster.faulty_disks else None
         #: A `slowsync.Control`, if the member runs under one.
         self.syncs = None
@@ -56,7 +57,7 @@ class Member(MemberProcess):
         return (self.syncs.launcher if self.syncs else []) + super().command()
 
     def extra_flags(self):
-        return ["--heartbeat-interval", str(HEARTBEAT), "--election-timeout", str(ELECTION), *self.cluster.flags]
+        return ["--heartbeat-interval", str(HEARTBEAT), "--election-timeout", str(ELECTION), *self.cluster.flags, *self.own_flags]
 
     def environment(self):
         return {**harness.small_log(self.command()), **self.env, **(self.disk.environment() if self.disk else {})}

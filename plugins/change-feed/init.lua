@@ -7,6 +7,7 @@ local M = { on_event = hook.changes }
 
 function M.init(conf)
   if not conf.url and not conf.syslog then return false, "set url, syslog or both" end
+  if conf.old_values then hook.old_values() end
   local common = { timeout = conf.timeout, give_up = conf.give_up, ca = conf.ca, certificate = conf.certificate, key = conf.key }
   local function open(options)
     for name, value in pairs(common) do options[name] = value end

@@ -113,6 +113,11 @@ let maxGroupNesting = 64
         return UnsafeRawBufferPointer(start: take(count), count: count)
     }
 
+    /// A length and that many bytes, without a tag.
+    @inlinable package mutating func block() throws(DecodeError) -> UnsafeRawBufferPointer {
+        try slice(ProtoTag(field: 0, wireType: 2))
+    }
+
     /// Skips an unknown field. This includes groups: no etcd message has them, but a message with a group is still
     /// valid.
     @inlinable package mutating func skip(_ tag: ProtoTag) throws(DecodeError) {

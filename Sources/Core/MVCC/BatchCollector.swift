@@ -4,6 +4,9 @@ import MoonraftKVCodec
 struct BatchCollector {
     private let store: MVCCStore
     private let limit: BatchLimit
+    /// The reader of the scan, if the events need their authors.
+    private let authorReader: RecordReader?
+    private var authors = RevisionAuthors()
     private var changes: [Change] = []
     /// A reader may reuse the memory of a record for the next one.
     private var copies: PendingRecords
@@ -12,7 +15,8 @@ struct BatchCollector {
     private var recordBytes = 0
     private var previousBytes = 0
 
-    init(_ store: MVCCStore, limit: BatchLimit) {
+    init(_ store: MVCCStore, limit: BatchLimit, authorsFrom authorReader: RecordReader?) {
+        self.authorReader = authorReader
         self.store = store
         self.limit = limit
         copies = RecordBuffer.run(store.configuration)
@@ -33,6 +37,7 @@ struct BatchCollector {
             if earlier > 0 { replacedBytes = view.key.count &+ entry.older[earlier &- 1].valueLength }
         }
         guard count(record, replacing: replacedBytes) else { return false }
+        if let authorReader { note(store.author(ofVisited: revision, authorReader)) }
         let copy = copies.append(revision, isTombstone: isTombstone, length: record.count)
         UnsafeMutableRawBufferPointer(start: copy, count: record.count).copyMemory(from: record)
         changes.append(
@@ -53,12 +58,20 @@ struct BatchCollector {
         if changes.isEmpty { return nil }
         let batch = withExtendedLifetime(copies) {
             changes.withUnsafeBufferPointer {
-                EventBatchBuilder.build(revision: revision, reason: .unknown, changes: $0, previousBytes: replacedBytes)
+                EventBatchBuilder.build(revision: revision, changes: $0, previousBytes: replacedBytes, authors: authors)
             }
         }
         changes.removeAll(keepingCapacity: true)
         if copies.recordBytes > store.configuration.rangeChunkBytes { copies = RecordBuffer.run(store.configuration) }
         return batch
+    }
+
+    private mutating func note(_ author: UnsafeRawBufferPointer) {
+        if changes.isEmpty {
+            authors = RevisionAuthors(Array(author))
+        } else if !authors.last.elementsEqual(author) {
+            authors.append(Array(author), from: changes.count)
+        }
     }
 
     private mutating func count(_ record: UnsafeRawBufferPointer, replacing replacedBytes: Int) -> Bool {

@@ -1,7 +1,7 @@
-/// Why keys changed. The event bus has this information; watchers do not.
-package enum EventReason: UInt8, Sendable {
+/// Why keys changed. The numbers are stored.
+package enum EventReason: UInt8, CaseIterable, Sendable {
     case client, transaction, leaseExpired, leaseRevoked, plugin
-    /// Read from history, which does not record the reason, or imported from another cluster.
+    /// Imported from another cluster, or written before authors were stored.
     case unknown
 }
 
@@ -56,43 +56,35 @@ package struct EventRecords: RandomAccessCollection, Equatable, Sendable {
     }
 }
 
-/// The plugin that has added changes to a revision. They reach from `firstEvent` to the changes of the next plugin.
-package struct EventAuthor: Sendable, Equatable {
-    package let name: String
-    let firstEvent: Int
-
-    package init(name: String, firstEvent: Int) {
-        self.name = name
-        self.firstEvent = firstEvent
-    }
-}
-
 /// All changes of one revision: immutable, encoded once, shared by reference.
 @usableFromInline package final class EventBatch: Sendable {
     package let revision: Int64
-    package let reason: EventReason
     /// All events in order of their sub-revision. Each one is field 11 of WatchResponse: tag 0x5A, length,
     /// `mvccpb.Event` {1 type, 2 kv} without prev_kv.
     @usableFromInline package let bytes: [UInt8]
     package let events: EventRecords
     /// The approximate size of the versions that the events replace. History reports it only to a ``BatchLimit`` that counts it.
     let previousBytes: Int
-    private let authors: [EventAuthor]?
+    private let authors: RevisionAuthors
 
-    init(
-        revision: Int64, reason: EventReason, bytes: [UInt8], events: EventRecords, previousBytes: Int,
-        authors: [EventAuthor]?
-    ) {
+    init(revision: Int64, bytes: [UInt8], events: EventRecords, previousBytes: Int, authors: RevisionAuthors) {
         self.previousBytes = previousBytes
         self.authors = authors
         self.revision = revision
-        self.reason = reason
         self.bytes = bytes
         self.events = events
     }
 
-    /// The plugin that has added the event at this position. Nil for other events, and for all events from history.
-    package func author(of position: Int) -> String? { authors?.last { $0.firstEvent <= position }?.name }
+    /// Why the revision was made. Plugins may have added changes to it.
+    package var reason: EventReason { authors.first.first.flatMap(EventReason.init) ?? .unknown }
+
+    /// History reports authors only on request.
+    package func author(of position: Int) -> Author { authors[position].withUnsafeBytes(Author.init) }
+
+    /// The plugin that has added the event at this position.
+    package func plugin(of position: Int) -> String? {
+        authors[position].first == EventReason.plugin.rawValue ? author(of: position).plugin : nil
+    }
 
     /// The bytes of an event's key, record or whole field.
     @inlinable package func with<R>(

@@ -51,8 +51,8 @@ enum EventBatchBuilder {
     }
 
     static func build(
-        revision: Int64, reason: EventReason, changes: UnsafeBufferPointer<Change>, previousBytes: Int,
-        authors: [EventAuthor]? = nil
+        revision: Int64, changes: UnsafeBufferPointer<Change>, previousBytes: Int,
+        authors: RevisionAuthors = RevisionAuthors()
     ) -> EventBatch {
         var total = 0
         for change in changes { total &+= sizes(change, revision).field }
@@ -62,7 +62,7 @@ enum EventBatchBuilder {
             for change in changes { events.append(encode(change, revision, &cursor, base: base)) }
         }
         return EventBatch(
-            revision: revision, reason: reason, bytes: bytes, events: events, previousBytes: previousBytes,
+            revision: revision, bytes: bytes, events: events, previousBytes: previousBytes,
             authors: authors)
     }
 

@@ -31,6 +31,11 @@ extension MVCCStore {
         if goesOn { records.scan(from: next, body) }
     }
 
+    /// The stored author of the record that a scan is visiting, or that was read last.
+    func author(ofVisited revision: Revision, _ reader: RecordReader) -> UnsafeRawBufferPointer {
+        records.find(revision).map(PendingRecords.author) ?? reader.author
+    }
+
     /// Delivers the events in [from, through] in ascending order. Delivers only complete revisions and stops after
     /// about `maxEvents` events or `maxBytes` bytes. `body` runs without the lock. The lock is released between
     /// revisions, every `rangeChunkKeys` records.
@@ -45,12 +50,12 @@ extension MVCCStore {
     ///   meantime; `.corruptRecord`.
     package func history(
         from: Int64, through: Int64, maxEvents: Int, maxBytes: Int, revisionLimit: BatchLimit = .unlimited,
-        reader: RecordReader,
+        hasAuthors: Bool = false, reader: RecordReader,
         keys: (UnsafeRawBufferPointer) -> Bool = { _ in true }, _ body: (EventBatch) -> Void
     ) throws(MVCCError) -> Int64 {
         var read = HistoryRead(
             next: from, through: through, eventsLeft: max(1, maxEvents), bytesLeft: max(1, maxBytes),
-            revisionLimit: revisionLimit)
+            revisionLimit: revisionLimit, hasAuthors: hasAuthors)
         var isFirst = true
         var batches: [EventBatch] = []
         try inChunks(reader) {
@@ -77,6 +82,7 @@ struct HistoryRead {
     var eventsLeft: Int
     var bytesLeft: Int
     let revisionLimit: BatchLimit
+    let hasAuthors: Bool
 
     /// Builds batches of complete revisions. Returns true at the end of the range, or when the limit of events or
     /// bytes is reached.
@@ -85,7 +91,7 @@ struct HistoryRead {
         _ batches: inout [EventBatch]
     ) throws(MVCCError) -> Bool {
         if next > through { return true }
-        var collector = BatchCollector(store, limit: revisionLimit)
+        var collector = BatchCollector(store, limit: revisionLimit, authorsFrom: hasAuthors ? session.reader : nil)
         var main = next
         var seen = 0
         var failure: Revision?

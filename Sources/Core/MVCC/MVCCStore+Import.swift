@@ -63,7 +63,7 @@ extension MVCCStore {
         defer { changes.removeAll(keepingCapacity: true) }
         return changes.withUnsafeBufferPointer {
             EventBatchBuilder.build(
-                revision: currentRevision, reason: .unknown, changes: $0,
+                revision: currentRevision, changes: $0,
                 previousBytes: exchange(&replacedBytes, with: 0))
         }
     }

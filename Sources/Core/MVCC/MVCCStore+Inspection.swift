@@ -3,27 +3,15 @@
 import MoonraftKVCodec
 
 extension MVCCStore {
-    /// The versions of a key that can still be read or watched, newest first. They include tombstones.
-    ///
-    /// - Parameter before: only versions with a lower main revision.
-    package func versions(of key: UnsafeRawBufferPointer, before: Int64, limit: Int) -> [KeyVersion] {
+    /// The newest version of a key that can still be read or watched. It may be a tombstone.
+    package func newestVersion(of key: UnsafeRawBufferPointer) -> KeyVersion? {
         reading {
-            guard let entry = index.find(key) else { return [] }
-            let compacted = compactRevision
-            var found: [KeyVersion] = []
-            var next = entry.older.count(upTo: before - 1) - (entry.modMain < before ? 0 : 1)
-            while next >= 0, found.count < limit {
-                let version = next == entry.older.count ? entry.newest(keyLength: key.count) : entry.older[next]
-                next -= 1
-                // The physical compaction may not have removed a version yet. No read can see it, and none sees a version
-                // that its own transaction has replaced.
-                let seen = entry.version(at: max(compacted, version.revision.main))
-                if seen?.revision == version.revision, !version.isTombstone || version.revision.main >= compacted {
-                    found.append(version)
-                }
-                if version.revision.main < compacted { break }
+            var newest: KeyVersion?
+            index.find(key)?.visitVersions(upTo: .max, keyLength: key.count, compacted: compactRevision) {
+                newest = $0
+                return false
             }
-            return found
+            return newest
         }
     }
 
@@ -32,21 +20,32 @@ extension MVCCStore {
     ///
     /// - Parameter rangeEnd: as in a request.
     package func measure(key: [UInt8], rangeEnd: [UInt8], into tree: inout UsageTree) {
+        visitEntries(key: key, rangeEnd: rangeEnd) { place in
+            let entry = place.entry
+            place.withKey { tree.add($0, entry.usage(keyLength: $0.count, compacted: compactRevision)) }
+            // A key costs about as much as 64 of its versions.
+            return 1 &+ entry.older.count / 64
+        }
+    }
+
+    /// Visits all keys of a range under the lock, which it releases after the work of `rangeChunkKeys` keys.
+    ///
+    /// - Parameter body: returns its work.
+    func visitEntries(key: [UInt8], rangeEnd: [UInt8], _ body: (LeafPlace) -> Int) {
         let end = rangeEnd.isEmpty ? key + [0] : rangeEnd
         var next: [UInt8]? = key
         while let start = next {
             next = start.withUnsafeBytes { start in
-                end.withUnsafeBytes { end in reading { measureChunk(start, end, &tree) } }
+                end.withUnsafeBytes { end in reading { visitChunk(start, end, body) } }
             }
         }
     }
 
     /// - Returns: the key at which the next chunk begins; nil at the end of the range.
-    private func measureChunk(
-        _ start: UnsafeRawBufferPointer, _ end: UnsafeRawBufferPointer, _ tree: inout UsageTree
+    private func visitChunk(
+        _ start: UnsafeRawBufferPointer, _ end: UnsafeRawBufferPointer, _ body: (LeafPlace) -> Int
     ) -> [UInt8]? {
         let isOpen = KeyRange.isOpenEnd(end)
-        let compacted = compactRevision
         if !isOpen && KeyRange.compare(end, start) <= 0 { return nil }
         var place = index.lowerBound(start).place
         var budget = configuration.rangeChunkKeys
@@ -54,10 +53,7 @@ extension MVCCStore {
             let stop = isOpen ? place.leaf.count : place.leaf.lowerBound(end).place.position
             while place.position < stop {
                 if budget <= 0 { return place.key }
-                let entry = place.entry
-                place.withKey { tree.add($0, entry.usage(keyLength: $0.count, compacted: compacted)) }
-                // A key costs about as much as 64 of its versions.
-                budget &-= 1 &+ entry.older.count / 64
+                budget &-= body(place)
                 place.position &+= 1
             }
             guard stop == place.leaf.count, let leaf = place.leaf.next else { return nil }
@@ -67,6 +63,22 @@ extension MVCCStore {
 }
 
 extension KeyEntry {
+    /// Visits the versions up to a main revision that can still be read or watched, newest first, until `body` returns false.
+    func visitVersions(upTo main: Int64, keyLength: Int, compacted: Int64, _ body: (KeyVersion) -> Bool) {
+        var next = older.count(upTo: main) - (modMain <= main ? 0 : 1)
+        while next >= 0 {
+            let found = next == older.count ? newest(keyLength: keyLength) : older[next]
+            next -= 1
+            // The physical compaction may not have removed a version yet. No read can see it, and none sees a version
+            // that its own transaction has replaced.
+            let seen = version(at: max(compacted, found.revision.main))
+            if seen?.revision == found.revision, !found.isTombstone || found.revision.main >= compacted {
+                guard body(found) else { return }
+            }
+            if found.revision.main < compacted { return }
+        }
+    }
+
     fileprivate func usage(keyLength: Int, compacted: Int64) -> Usage {
         let live = total(keyLength: keyLength)
         var historyBytes = (older.count &+ (isLive ? 0 : 1)) &* keyLength

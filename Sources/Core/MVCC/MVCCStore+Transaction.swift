@@ -19,8 +19,13 @@ extension MVCCStore {
         return transaction.nextSub == 0 ? transaction.main &- 1 : transaction.main
     }
 
-    /// The number of changes that the open transaction has made.
-    package var transactionChanges: Int { changes.count }
+    /// Names the author of the next transaction, or of the further changes of the open one.
+    ///
+    /// - Parameter isKept: false tells only the events, and leaves the records without an author.
+    package func attribute(to author: [UInt8], isKept: Bool) {
+        if transaction == nil { authors = RevisionAuthors(author) } else { authors.append(author, from: changes.count) }
+        authors.areKept = isKept
+    }
 
     /// Writes a new version of `key`.
     ///
@@ -51,7 +56,7 @@ extension MVCCStore {
             }
         }
         let size = view.encodedSize
-        let target = records.append(revision, isTombstone: false, length: size)
+        let target = records.append(revision, isTombstone: false, length: size, author: authors.kept)
         view.encode(to: target)
         let checksum = moonraft_crc32c(0, target, size)
         if found {
@@ -88,7 +93,7 @@ extension MVCCStore {
             let previous = entry.metadata
             each(keyBytes, previous)
             let size = dataFieldSize(keyBytes.count)
-            let target = records.append(revision, isTombstone: true, length: size)
+            let target = records.append(revision, isTombstone: true, length: size, author: authors.kept)
             var cursor = RawCursor(target)
             cursor.data(1, keyBytes)
             changes.append(
@@ -168,7 +173,7 @@ extension MVCCStore {
 
     /// Ends the transaction. If it has written something, the revision advances; otherwise returns nil.
     @discardableResult
-    package func commit(reason: EventReason, authors: [EventAuthor]? = nil) -> EventBatch? {
+    package func commit() -> EventBatch? {
         guard transaction != nil else { preconditionFailure("commit without begin") }
         let main = transaction?.main ?? 0
         transaction?.session.close()
@@ -177,7 +182,7 @@ extension MVCCStore {
         publishedRevision.store(main, ordering: .releasing)
         let batch = changes.withUnsafeBufferPointer {
             EventBatchBuilder.build(
-                revision: main, reason: reason, changes: $0, previousBytes: replacedBytes, authors: authors)
+                revision: main, changes: $0, previousBytes: replacedBytes, authors: authors)
         }
         replacedBytes = 0
         // A range delete may have made the array far larger than transactions usually need.

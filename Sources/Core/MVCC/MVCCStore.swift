@@ -45,6 +45,7 @@ import Synchronization
     var transaction: TransactionState?
     /// Changes of the open transaction in order. Their records are in the record buffer.
     var changes: [Change] = []
+    var authors = RevisionAuthors()
     /// The size of the records that these changes replace.
     var replacedBytes = 0
     var compaction = CompactionState()

@@ -53,24 +53,34 @@ package final class PendingRecords: @unchecked Sendable {
         items.deallocate()
     }
 
+    /// The stored author of a record in any run. It precedes the record, with its length in between.
+    package static func author(of record: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
+        guard let end = record.baseAddress?.advanced(by: -MemoryLayout<UInt16>.size) else { return record }
+        let length = Int(end.loadUnaligned(as: UInt16.self))
+        return UnsafeRawBufferPointer(start: end - length, count: length)
+    }
+
     /// Reserves memory for the next record. The caller must write it at once.
     func append(
-        _ revision: Revision, isTombstone: Bool, length: Int
+        _ revision: Revision, isTombstone: Bool, length: Int, author: [UInt8] = []
     ) -> UnsafeMutableRawPointer {
         owner.assertCurrent()
         defer { owner.release() }
         precondition(length >= 0 && length <= Int(Int32.max), "record of \(length) bytes")
-        if left < length { newChunk(atLeast: length) }
+        let head = author.count &+ MemoryLayout<UInt16>.size
+        if left < head &+ length { newChunk(atLeast: head &+ length) }
         if count == capacity { widen() }
-        let bytes = next
-        next += length
-        left &-= length
+        author.withUnsafeBytes { UnsafeMutableRawBufferPointer(start: next, count: $0.count).copyMemory(from: $0) }
+        next.storeBytes(of: UInt16(author.count), toByteOffset: author.count, as: UInt16.self)
+        let bytes = next + head
+        next = bytes + length
+        left &-= head &+ length
         (items + count).initialize(
             to: Item(
                 main: revision.main, bytes: bytes, sub: UInt32(truncatingIfNeeded: revision.sub),
                 length: UInt32(length), isTombstone: isTombstone))
         count &+= 1
-        recordBytes &+= length
+        recordBytes &+= author.count &+ length
         return bytes
     }
 

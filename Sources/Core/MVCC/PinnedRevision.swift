@@ -22,6 +22,17 @@ package final class PinnedRevision {
         store.pins.pin(oldestRevision)
     }
 
+    /// Keeps all that the store has now.
+    init(oldestIn store: MVCCStore) {
+        store.lock.lockForReading()
+        defer { store.lock.unlock() }
+        revision = store.compactRevision
+        self.store = store
+        oldestRevision = revision
+        epoch = store.epoch
+        store.pins.pin(oldestRevision)
+    }
+
     deinit { store.pins.unpin(oldestRevision) }
 
     /// Visits the keys of the events under the store's lock, until `body` returns false.
@@ -40,10 +51,10 @@ package final class PinnedRevision {
     ///
     /// - Returns: the events of the selected keys, if there are any, and the positions that are left.
     package func events(
-        at positions: ClosedRange<Int64>, limit: BatchLimit, reader: RecordReader,
+        at positions: ClosedRange<Int64>, limit: BatchLimit, hasAuthors: Bool = false, reader: RecordReader,
         keys: (UnsafeRawBufferPointer) -> Bool
     ) throws(MVCCError) -> (batch: EventBatch?, rest: ClosedRange<Int64>?) {
-        var collector = BatchCollector(store, limit: limit)
+        var collector = BatchCollector(store, limit: limit, authorsFrom: hasAuthors ? reader : nil)
         let findsPrevious = limit.countsPreviousValues && oldestRevision < revision
         let next = try scan(positions, valuesOf: keys, reader) { place, isTombstone, record, view in
             guard keys(view.key) else { return collector.skip(record) }
@@ -88,7 +99,7 @@ package final class PinnedRevision {
         throw .corruptRecord(damaged)
     }
 
-    private func checkEpoch() throws(MVCCError) {
+    func checkEpoch() throws(MVCCError) {
         guard store.epoch == epoch else { throw .compacted(compactRevision: store.compactRevision) }
     }
 }

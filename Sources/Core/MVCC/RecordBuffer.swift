@@ -44,10 +44,10 @@ final class RecordBuffer {
     var memoryBytes: Int { frozen.reduce(active.reservedBytes + recentBytes) { $0 + $1.reservedBytes } }
 
     @inline(__always) func append(
-        _ revision: Revision, isTombstone: Bool, length: Int
+        _ revision: Revision, isTombstone: Bool, length: Int, author: [UInt8] = []
     ) -> UnsafeMutableRawPointer {
         if oldestMain == .max { oldestMain = revision.main }
-        return active.append(revision, isTombstone: isTombstone, length: length)
+        return active.append(revision, isTombstone: isTombstone, length: length, author: author)
     }
 
     /// The first record in memory. Records of one revision can be in different runs if they came from another cluster, so

@@ -25,6 +25,8 @@ package protocol RecordReader: AnyObject {
     ///
     /// - Returns: also the length of the whole record.
     func extend(_ checksum: UInt32, with record: UnsafeRawBufferPointer) -> (checksum: UInt32, bytes: Int)
+    /// The stored author of the record that was read last; empty if it has none.
+    var author: UnsafeRawBufferPointer { get }
     /// Ends the current read transaction.
     func end()
 
@@ -52,6 +54,7 @@ extension RecordReader {
         (moonraft_crc32c(checksum, record.baseAddress, record.count), record.count)
     }
 
+    package var author: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: nil, count: 0) }
     package var isCold: Bool { false }
     package func prefetch(_ revisions: [Revision], waits: Bool) -> Bool { true }
     package func prefetch(from: Revision, waits: Bool) -> Bool { true }

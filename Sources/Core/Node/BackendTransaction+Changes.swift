@@ -13,7 +13,9 @@ extension BackendTransaction {
         try pending.records?.forEach { revision, isTombstone, bytes throws(BackendError) in
             if let deadline, Instant.now > deadline { endCompression() }
             try RevisionKey(main: revision.main, sub: revision.sub, isTombstone: isTombstone)
-                .withBytes { key throws(BackendError) in try put(.key, key: key, value: bytes, append: true) }
+                .withBytes { key throws(BackendError) in
+                    try put(.key, key: key, value: bytes, author: PendingRecords.author(of: bytes), append: true)
+                }
         }
         for revision in pending.deletedRevisions { try deleteRecord(revision) }
         for change in pending.changes { try write(change) }

@@ -89,6 +89,8 @@ package final class LMDBRecordReader: RecordReader {
         reader.extend(checksum, with: record)
     }
 
+    package var author: UnsafeRawBufferPointer { reader.author }
+
     package func end() { reader.reset() }
 
     package var isCold: Bool { reader.isCold }

@@ -37,8 +37,8 @@ extension Replica {
         compactLog(through: last.index)
         if !hasAppliedInTerm, last.term == raft.term, raft.role == .leader {
             leaderState.firstEntryApplied(term: last.term)
-            // After a migration, this comes before any other entry of this release.
-            if machine.featureLevel < .oldest { raiseFeatureLevel(now) }
+            // After a migration, this comes before any other entry of this release. A new cluster's first write needs it too.
+            raiseFeatureLevel(now)
             takeOverLeases(now)
             membership.retryChanges()
             publish(now)

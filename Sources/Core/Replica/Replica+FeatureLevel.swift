@@ -20,7 +20,7 @@ extension Replica {
         return levels.min() ?? .oldest
     }
 
-    /// Runs at each tick of a leader.
+    /// Runs at each tick of a leader, and when a member connects to it.
     func raiseFeatureLevel(_ now: Instant) {
         // A member that is being added has not said yet what it supports.
         guard !mayUse(peerInfo.supportedFeatureLevel), !raft.hasUnappliedChange else { return }

@@ -8,7 +8,7 @@ import MoonraftStateMachine
 extension Replica {
     /// Proposes or forwards the commands of this turn.
     func propose(now: Instant) {
-        let batch = admitted(proposals.takeQueued(), now: now)
+        let batch = admitted(proposals.takeQueued().keepingSignatures(if: mayUse(.release09)), now: now)
         guard pendingRequests < configuration.maxPendingProposals,
             !backend.schedule.isBacklogFull
         else {

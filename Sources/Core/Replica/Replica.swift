@@ -138,6 +138,8 @@ package final class Replica {
         case .reachable(let peer):
             liveness.connected(peer)
             backend.outgoingSnapshots.reconnected(peer)
+            // The last member of a new cluster must not take writes before the level has risen.
+            if raft.role == .leader, hasAppliedInTerm { raiseFeatureLevel(now) }
             guard peer == raft.leader else { return }
             effects.messages += proposals.reconnected(from: raft.id, to: peer, term: raft.term, now: now)
             leaderFound(now: now)

@@ -118,7 +118,7 @@ struct SnapshotInspection {
     }
 
     private func checkOwnMeta() throws(BackendFileError) {
-        guard format == Backend.formatVersion else {
+        guard let format, Backend.formatVersions.contains(format) else {
             throw BackendFileError("file", StoredFormats.problem(ofDatabase: format))
         }
         guard report.meta.appliedIndex > 0 else {

@@ -156,7 +156,7 @@ package final class StoredHistory {
                 }
             }
         }
-        _ = store.commit(reason: .client)
+        _ = store.commit()
         store.endBatch()
         if store.currentRevision != revision {
             fatal("revision \(store.currentRevision) is missing in the history, or does nothing")

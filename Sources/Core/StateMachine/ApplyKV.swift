@@ -5,7 +5,7 @@ import MoonraftMVCC
 
 extension StateMachine {
     func applyPut(
-        _ body: UnsafeRawBufferPointer, _ origin: Command.Origin, _ requester: Principal?
+        _ body: UnsafeRawBufferPointer, _ requester: Principal?
     ) throws(ApplyError) -> ApplyResult {
         let request = try decode(body, as: PutRequestView.init)
         try RequestCheck.put(request)
@@ -20,14 +20,14 @@ extension StateMachine {
         if request.needsPrevious {
             guard let previous = store.metadata(inTransaction: request.key) else {
                 if request.ignoreValue || request.ignoreLease {
-                    _ = store.commit(reason: .client)
+                    _ = store.commit()
                     throw .keyNotFound
                 }
                 put(request.key, request.value, lease: request.lease)
-                return finishPut(response, origin, fits)
+                return finishPut(response, fits)
             }
             if request.ignoreValue, keyValue(of: previous) == nil {
-                _ = store.commit(reason: .client)
+                _ = store.commit()
                 throw .dataLoss
             }
             var writer = ByteWriter(reusing: response)
@@ -36,19 +36,19 @@ extension StateMachine {
         } else {
             put(request.key, request.value, lease: request.lease)
         }
-        return finishPut(response, origin, fits)
+        return finishPut(response, fits)
     }
 
-    private func finishPut(_ response: [UInt8], _ origin: Command.Origin, _ fits: Bool)
+    private func finishPut(_ response: [UInt8], _ fits: Bool)
         -> ApplyResult
     {
-        let events = commitWrites(reason: reason(for: origin, otherwise: .client))
+        let events = commitWrites()
         return ApplyResult(
             error: fits ? nil : .noSpace, revision: store.currentRevision,
             body: fits ? response : [], events: events)
     }
 
-    func applyDeleteRange(_ body: UnsafeRawBufferPointer, _ origin: Command.Origin)
+    func applyDeleteRange(_ body: UnsafeRawBufferPointer)
         throws(ApplyError) -> ApplyResult
     {
         let request = try decode(body, as: DeleteRangeRequestView.init)
@@ -57,7 +57,7 @@ extension StateMachine {
         store.begin(reader: reader)
         var writer = ByteWriter(capacity: 0)
         deleteRange(request, into: &writer)
-        let events = commitWrites(reason: reason(for: origin, otherwise: .client))
+        let events = commitWrites()
         return ApplyResult(revision: store.currentRevision, body: writer.bytes, events: events)
     }
 
@@ -74,9 +74,7 @@ extension StateMachine {
             effect: .compactionStarted(revision: request.revision, physical: request.physical))
     }
 
-    func reason(for origin: Command.Origin, otherwise reason: EventReason) -> EventReason {
-        origin == .plugin ? .plugin : reason
-    }
+    func attribute(to author: [UInt8]) { store.attribute(to: author, isKept: featureLevel >= .release09) }
 
     // MARK: Inside the open transaction
 
@@ -171,6 +169,18 @@ extension ApplyError {
         case .sealed: self = .importing
         case .sortTooLarge: self = .responseTooLarge
         case .corruptRecord: self = .dataLoss
+        }
+    }
+}
+
+extension Command.Parts {
+    /// Why the command changes keys; nil if it changes none.
+    var reason: EventReason? {
+        switch kind {
+        case .put, .deleteRange: origin == .plugin ? .plugin : .client
+        case .txn: origin == .plugin ? .plugin : .transaction
+        case .leaseRevoke: origin == .core ? .leaseExpired : .leaseRevoked
+        default: nil
         }
     }
 }

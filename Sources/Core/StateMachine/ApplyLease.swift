@@ -46,7 +46,7 @@ extension StateMachine {
                     ) { _, _ in }
                 }
             }
-            events = commitWrites(reason: expired ? .leaseExpired : .leaseRevoked)
+            events = commitWrites()
             operations.deletes &+= UInt64(keys.count)
         }
         lessor.remove(id)

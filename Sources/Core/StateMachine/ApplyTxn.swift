@@ -12,7 +12,7 @@ import MoonraftMVCC
 
 extension StateMachine {
     func applyTxn(
-        _ body: UnsafeRawBufferPointer, _ origin: Command.Origin, _ requester: Principal?
+        _ body: UnsafeRawBufferPointer, _ requester: Principal?
     ) throws(ApplyError) -> ApplyResult {
         let request = try decode(body) { (bytes) throws(DecodeError) in
             try TxnRequestView(bytes)
@@ -29,13 +29,13 @@ extension StateMachine {
         do throws(ApplyError) {
             path = try checkedPath(request)
         } catch {
-            _ = store.commit(reason: .transaction)
+            _ = store.commit()
             throw error
         }
         var writer = ByteWriter(capacity: 0)
         var rest = path[...]
         carryOut(request, &rest, into: &writer)
-        let events = commitWrites(reason: reason(for: origin, otherwise: .transaction))
+        let events = commitWrites()
         if writer.count > maxResponseBytes {
             // The writes have happened; only the response is dropped.
             return ApplyResult(

@@ -4,14 +4,15 @@
 //   byte 1   kind (`Command.Kind`)
 //   byte 2   origin (`Command.Origin`)
 //   byte 3   flags: bit 0 says that a tag follows, bit 1 that a caller follows, bit 2 that preconditions follow, bit 3
-//            that the id of an activation follows, bit 4 that a write set follows, bit 5 that a time ends the entry, the
-//            others are 0
+//            that the id of an activation follows, bit 4 that a write set follows, bit 5 that a time ends the entry, bit 6
+//            that a signature follows; bit 7 is 0
 //   then     with bit 0: 16 bytes that the state machine ignores (Replica/Peers/EntryTag.swift)
 //   then     with bit 3: 8 bytes little endian: the activation whose plugins evaluated the request
 //            (Plugins/PluginState.swift); without it, 0
 //   then     with bit 1: the caller (Auth/Caller.swift)
 //   then     with bit 2: a varint with their length, and the preconditions (Preconditions/Precondition.swift)
 //   then     with bit 4: a varint with its length, and the write set of plugins (WriteSets/PluginWriteSet.swift)
+//   then     with bit 6, from feature level 0.9: a varint with its length, and the signature (MVCC/Author.swift)
 //   then     the body: one protobuf message, or the bytes of a string
 //   then     with bit 5: 8 bytes little endian: the leader's clock (Lineage/EntryTime.swift)
 //
@@ -62,6 +63,8 @@ package enum Command {
     /// Set in byte 3 when a time follows the body.
     package static let timeFlag: UInt8 = 32
     package static let timeSize = 8
+    /// Set in byte 3 when a signature precedes the body.
+    private static let signatureFlag: UInt8 = 64
 
     /// The kinds of commands.
     package enum Kind: UInt8, CaseIterable, Sendable {
@@ -149,6 +152,8 @@ package enum Command {
         package var preconditions: UnsafeRawBufferPointer
         /// The encoded ``PluginWriteSet``; empty if there is none.
         package var writeSet: UnsafeRawBufferPointer
+        /// The request and its user; empty if they are not known.
+        package var signature = UnsafeRawBufferPointer(start: nil, count: 0)
         package var body: UnsafeRawBufferPointer
     }
 
@@ -170,7 +175,8 @@ package enum Command {
         let entry = flags & timeFlag == 0 ? entry : UnsafeRawBufferPointer(rebasing: entry.dropLast(timeSize))
         let afterTag = flags & tagFlag == 0 ? headerSize : headerSize + tagSize
         let start = flags & activationFlag == 0 ? afterTag : afterTag + activationSize
-        let knownFlags = tagFlag | callerFlag | preconditionsFlag | activationFlag | writeSetFlag | timeFlag
+        let knownFlags =
+            tagFlag | callerFlag | preconditionsFlag | activationFlag | writeSetFlag | timeFlag | signatureFlag
         guard flags & ~knownFlags == 0, entry.count >= start else { throw .unknownCommand }
         let rest = UnsafeRawBufferPointer(rebasing: entry[start...])
         let size = flags & callerFlag == 0 ? 0 : try Caller.size(in: rest)
@@ -179,8 +185,10 @@ package enum Command {
         let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
         let preconditions = flags & preconditionsFlag == 0 ? nothing : try takeBlock(from: &body)
         let writeSet = flags & writeSetFlag == 0 ? nothing : try takeBlock(from: &body)
+        let signature = flags & signatureFlag == 0 ? nothing : try takeBlock(from: &body)
         var parts = Parts(
-            kind: kind, origin: origin, caller: caller, preconditions: preconditions, writeSet: writeSet, body: body)
+            kind: kind, origin: origin, caller: caller, preconditions: preconditions, writeSet: writeSet,
+            signature: signature, body: body)
         if start > afterTag {
             parts.activation = UInt64(littleEndian: entry.loadUnaligned(fromByteOffset: afterTag, as: UInt64.self))
         }
@@ -193,7 +201,7 @@ package enum Command {
     private static func takeBlock(from bytes: inout UnsafeRawBufferPointer) throws(ApplyError) -> UnsafeRawBufferPointer
     {
         var reader = ProtoReader(bytes)
-        guard let block = try? reader.slice(ProtoTag(field: 0, wireType: 2)) else { throw .unknownCommand }
+        guard let block = try? reader.block() else { throw .unknownCommand }
         bytes = UnsafeRawBufferPointer(rebasing: bytes[(varintSize(UInt64(block.count)) + block.count)...])
         return block
     }
@@ -208,18 +216,39 @@ package enum Command {
         inserting(writeSet, writeSetFlag, into: entry)
     }
 
+    /// Adds a signature to an entry that has all its other parts, except the tag and the time.
+    package static func signing(_ entry: [UInt8], with signature: [UInt8]) -> [UInt8] {
+        inserting(signature, signatureFlag, into: entry)
+    }
+
+    /// An entry without a tag or a time, as a cluster below feature level 0.9 must get it.
+    package static func unsigned(_ entry: [UInt8]) -> [UInt8] {
+        entry.withUnsafeBytes { bytes in
+            guard let parts = try? parse(bytes), !parts.signature.isEmpty else { return entry }
+            let end = entry.count - parts.body.count
+            var unsigned = entry
+            unsigned.removeSubrange((end - parts.signature.count - varintSize(UInt64(parts.signature.count)))..<end)
+            unsigned[3] &= ~signatureFlag
+            return unsigned
+        }
+    }
+
     private static func inserting(_ block: [UInt8], _ flag: UInt8, into entry: [UInt8]) -> [UInt8] {
         let body = entry.withUnsafeBytes { bytes in (try? parse(bytes))?.body.count }
-        guard let body, entry[3] & (tagFlag | writeSetFlag | flag) == 0 else {
+        let laterBlocks = flag == signatureFlag ? 0 : writeSetFlag | signatureFlag
+        guard let body, entry[3] & (tagFlag | laterBlocks | flag) == 0 else {
             preconditionFailure("a block with flag \(flag) for an entry with flags \(entry.dropFirst(3).first ?? 0)")
         }
-        var writer = ByteWriter(capacity: entry.count + block.count + 5)
-        writer.bytes.append(contentsOf: entry[..<(entry.count - body)])
-        writer.varint(UInt64(block.count))
-        writer.raw(block)
-        writer.bytes.append(contentsOf: entry[(entry.count - body)...])
-        writer.bytes[3] |= flag
-        return writer.bytes
+        var result = RawCursor.array(count: entry.count + varintSize(UInt64(block.count)) + block.count) { cursor in
+            entry.withUnsafeBytes { entry in
+                cursor.raw(UnsafeRawBufferPointer(rebasing: entry.dropLast(body)))
+                cursor.varint(UInt64(block.count))
+                block.withUnsafeBytes { cursor.raw($0) }
+                cursor.raw(UnsafeRawBufferPointer(rebasing: entry.suffix(body)))
+            }
+        }
+        result[3] |= flag
+        return result
     }
 
     /// The size of an entry's body; 0 for an unknown entry.

@@ -15,12 +15,15 @@
 /// A peer may name a level of a later release, so any number is a level.
 package struct FeatureLevel: Hashable, Comparable, Sendable, CustomStringConvertible {
     /// The levels of this release, ascending.
-    package static let all = [(level: FeatureLevel(number: 35), name: "0.8")]
+    package static let all = [(level: FeatureLevel(number: 35), name: "0.8"), (level: release09, name: "0.9")]
 
     /// The level of a new cluster.
     package static let oldest = all[0].level
     /// The highest level that this release supports.
     package static let newest = all[all.count - 1].level
+
+    /// Entries are signed, and records keep their authors.
+    package static let release09 = FeatureLevel(number: 36)
 
     // Data of releases before 0.8 keeps its level until a leader of this release raises it, and their entries must have the
     // effect that they had then. Core/Upgrade translates them. Where that cannot be done, apply compares the level.

@@ -161,10 +161,11 @@ package final class StateMachine {
     func carryOut(_ command: Command.Parts, _ requester: Principal?, _ now: LeaseTime) throws(ApplyError)
         -> ApplyResult
     {
-        switch command.kind {
-        case .put: try applyPut(command.body, command.origin, requester)
-        case .deleteRange: try applyDeleteRange(command.body, command.origin)
-        case .txn: try applyTxn(command.body, command.origin, requester)
+        if let reason = command.reason { attribute(to: Author.stored(reason, signature: command.signature)) }
+        return switch command.kind {
+        case .put: try applyPut(command.body, requester)
+        case .deleteRange: try applyDeleteRange(command.body)
+        case .txn: try applyTxn(command.body, requester)
         case .compact: try applyCompact(command.body)
         case .leaseGrant: try applyLeaseGrant(command.body, owner: requester?.leaseOwner ?? "", now: now)
         case .leaseRevoke: try applyLeaseRevoke(command.body, command.origin, requester)

@@ -23,7 +23,7 @@ package enum StoredFormats {
 
     /// Ends a sentence about a database with another format version, or with none.
     package static func problem(ofDatabase found: UInt32?) -> String {
-        found.map { problem("database", $0, supported: BackendFormat.version) } ?? "has no format version"
+        found.map { problem("database", $0, supported: BackendFormat.withAuthors) } ?? "has no format version"
     }
 
     /// Ends a sentence about a log with another format version.
@@ -56,7 +56,7 @@ package enum StoredFormats {
         guard let file = try? disk.open(BackendFiles.data(directory), .read) else { return nil }
         defer { try? disk.close(file) }
         let format = try? BackendFile(disk: disk, file: file, byteCount: disk.size(file), isLive: true).format()
-        guard case .unsupported(let found?) = format, found > BackendFormat.version else { return nil }
+        guard case .unsupported(let found?) = format, found > BackendFormat.withAuthors else { return nil }
         return problem(ofDatabase: found)
     }
 }

@@ -19,7 +19,7 @@ package struct StoredDatabase {
     package init(_ file: BackendFile) throws(BackendFileError) {
         self.file = file
         format = try file.formatVersion()
-        guard (1...Backend.formatVersion).contains(format) else {
+        guard (1...Backend.formatVersions.upperBound).contains(format) else {
             throw BackendFileError("file", StoredFormats.problem(ofDatabase: format))
         }
         var pairs: [(key: [UInt8], value: [UInt8])] = []

@@ -21,8 +21,6 @@ package struct AuditQuery: Sendable {
     package var isRejected = false
     /// Requests that have changed something or tried to, and the summaries of lost records, which may have been such requests.
     package var isWrite = false
-    /// Requests that have created one of these revisions.
-    package var revisions: Set<Int64> = []
 
     package init() {}
 
@@ -33,11 +31,11 @@ package struct AuditQuery: Sendable {
     }
 
     /// Nothing is known about lost records but their time, so any of them may have matched the other conditions.
-    var findsLosses: Bool { id == nil && rpc == nil && revisions.isEmpty }
+    var findsLosses: Bool { id == nil && rpc == nil }
 
     /// Whether it filters by more than a time range.
     var hasFieldConditions: Bool {
-        isRejected || isWrite || !revisions.isEmpty || prefix != nil
+        isRejected || isWrite || prefix != nil
             || [id, user, address, rpc, plugin].contains { $0 != nil }
     }
 }
@@ -49,13 +47,11 @@ struct AuditMatcher {
     private let hasFieldConditions: Bool
     private let timeField = BytePattern(AuditMatcher.timeKey)
     private let rpcField = BytePattern(AuditMatcher.rpcKey)
-    private let revisionField = BytePattern(AuditMatcher.revisionKey)
     /// Every matching line contains at least one of these byte strings. Empty if there is no such string.
     let marks: [[UInt8]]
 
     private static let timeKey = Array("\"time\":\"".utf8)
     private static let rpcKey = Array("\"rpc\":\"".utf8)
-    private static let revisionKey = Array("\"revision\":".utf8)
     private static let lossMark = Array("\"lost records\"".utf8)
     private static let denials = ["deny", "error", "would_deny"]
 
@@ -66,8 +62,6 @@ struct AuditMatcher {
         let marks: [[UInt8]]
         if let id = query.id.map(Self.escaped) {
             marks = [id + Array("\",\"stage\"".utf8)]
-        } else if !query.revisions.isEmpty {
-            marks = [Self.revisionKey]
         } else if let user = query.user.map(Self.escaped), !user.isEmpty {
             marks = [field("user", user)]
         } else if let address = query.address.map(Self.escaped) {
@@ -106,11 +100,9 @@ struct AuditMatcher {
         guard !CheckpointSigner.isCheckpoint(line), isInTime(line) else { return false }
         if !hasFieldConditions { return true }
         if query.isWrite, !mayWrite(line) { return false }
-        guard query.revisions.isEmpty || revision(in: line).map(query.revisions.contains) == true,
-            let record = try? JSONValue.parse(Array(line), .lenient)
+        guard let record = try? JSONValue.parse(Array(line), .lenient)
         else { return false }
         if query.findsLosses, Self.isLoss(record) { return true }
-        if !query.revisions.isEmpty, !Self.createsRevision(record) { return false }
         if query.isWrite, !Self.isWrite(record) { return false }
         if let id = query.id, !Self.hasID(record, id) { return false }
         // Names are compared as bytes, because Swift's strings compare by Unicode canonical equivalence.
@@ -133,19 +125,6 @@ struct AuditMatcher {
         timeField.first(in: line, from: 0).map {
             line[($0 + Self.timeKey.count)...].prefix { $0 != UInt8(ascii: "\"") }
         }
-    }
-
-    private func revision(in line: UnsafeRawBufferPointer) -> Int64? {
-        guard let start = revisionField.first(in: line, from: 0) else { return nil }
-        let digits = line[(start + Self.revisionKey.count)...].prefix { $0 != UInt8(ascii: ",") }
-        return Int64(String(decoding: digits, as: UTF8.self))
-    }
-
-    /// A request that changes no key has the revision of an earlier one.
-    private static func createsRevision(_ record: JSONValue) -> Bool {
-        guard record["index"] != nil, record["code"]?.integer == 0 || record["applied"] != nil else { return false }
-        return record["deleted"]?.integer ?? 0 > 0
-            || (record["ops"]?.items ?? []).contains { $0["kind"]?.string == "put" }
     }
 
     private static func isLoss(_ record: JSONValue) -> Bool {

@@ -18,6 +18,8 @@ package struct AuditSearch {
         patterns = matcher.marks.map { BytePattern($0) }
     }
 
+    package func matches(_ line: [UInt8]) -> Bool { line.withUnsafeBytes(matcher.fits) }
+
     /// Passes every matching line of a sink's files to `take`, without its newline. The bytes are valid during the
     /// call.
     ///

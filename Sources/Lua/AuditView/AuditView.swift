@@ -9,21 +9,31 @@ package struct AuditView {
         package let line: [UInt8]
         package let time: String
         package let id: String
+
+        /// Which of the records of a request says the most.
+        fileprivate var rank: Int { record["rebuilt"] != nil ? 1 : record["stage"]?.string == "completed" ? 2 : 0 }
     }
 
     /// The records by time, one for each request.
     package static func rows(_ lines: [[UInt8]]) -> [Row] {
+        merged(
+            lines.compactMap { line in
+                guard let record = try? JSONValue.parse(line, .lenient), let id = record["id"]?.string,
+                    let time = record["time"]?.string
+                else { return nil }
+                return Row(record: record, line: line, time: time, id: id)
+            })
+    }
+
+    /// The same for rows from several sources.
+    package static func merged(_ all: [Row]) -> [Row] {
         var rows: [Row] = []
         var places: [String: Int] = [:]
-        for line in lines {
-            guard let record = try? JSONValue.parse(line, .lenient), let id = record["id"]?.string,
-                let time = record["time"]?.string
-            else { continue }
-            let row = Row(record: record, line: line, time: time, id: id)
-            if let place = places[id] {
-                if record["stage"]?.string == "completed" { rows[place] = row }
+        for row in all {
+            if let place = places[row.id] {
+                if row.rank > 0, row.rank >= rows[place].rank { rows[place] = row }
             } else {
-                places[id] = rows.count
+                places[row.id] = rows.count
                 rows.append(row)
             }
         }
@@ -67,6 +77,11 @@ package struct AuditView {
 
     private static let operationsInLine = 3
 
+    /// Whether it is the notice of records that were lost in an unknown number.
+    package static func isGap(_ record: JSONValue) -> Bool {
+        record["rpc"]?.string == "summary" && record["details"]?["reason"] != nil
+    }
+
     private static func isDryRun(_ record: JSONValue) -> Bool { record["rpc"]?.string == "dry_run" }
 
     /// The operations that ran. A dry run has none, so its skipped ones are shown.
@@ -94,6 +109,8 @@ package struct AuditView {
         if let branch = record["branch"]?.string { effects.append("\(shown(branch)) branch") }
         if let deleted = record["deleted"]?.integer { effects.append("\(deleted) deleted") }
         if record["applied"] != nil { effects.append("applied despite the error") }
+        if record["rebuilt"] != nil { effects.append("rebuilt from history") }
+        if isGap(record), let reason = record["details"]?["reason"]?.string { effects.append(shown(reason)) }
         if let count = record["details"]?["count"]?.integer { effects.append("count \(count)") }
         return effects
     }

@@ -50,6 +50,7 @@ package final class PluginThread: Sendable {
     package let watchdog: PluginWatchdog
     private let node: Node
     private let sharedFeeds: SharedFeeds
+    private let auditReports: AuditReports
     private let sinkDirectory: String
     private let reserve: AuditReserve
     /// The prefix of request ids in the log.
@@ -77,13 +78,14 @@ package final class PluginThread: Sendable {
     private static let notActivated = RPCStatus.auditFailure(of: "audit", "the plugins of the cluster have not started")
 
     package init(
-        node: Node, sharedFeeds: SharedFeeds, sinkDirectory: String, idPrefix: String,
+        node: Node, sharedFeeds: SharedFeeds, auditReports: AuditReports, sinkDirectory: String, idPrefix: String,
         startID: String, watchdog: PluginWatchdog, logger: Logger, fatal: @escaping FatalHandler
     ) {
         self.watchdog = watchdog
         self.node = node
         nodeAudit = NodeAudit(node, startID: startID)
         self.sharedFeeds = sharedFeeds
+        self.auditReports = auditReports
         self.idPrefix = idPrefix
         self.sinkDirectory = sinkDirectory
         reserve = AuditReserve(directory: sinkDirectory)
@@ -111,9 +113,11 @@ package final class PluginThread: Sendable {
             node: node, shared: sharedFeeds, sinkDirectory: sinkDirectory, logger: logger,
             fatal: fatal)
         watch(plugins, deliveries)
-        let box = Handover((plugins: plugins, deliveries: deliveries, view: view))
+        let recovery = try AuditRecovery(node, nodeAudit, auditReports, set, logger: logger)
+        recovery.begin(plugins)
+        let box = Handover((plugins: plugins, deliveries: deliveries, recovery: recovery, view: view))
         let handle = OwnedThread(name: "plugins") { [self] in
-            run(box.value.plugins, box.value.deliveries, box.value.view)
+            run(box.value.plugins, box.value.deliveries, box.value.recovery, box.value.view)
         }
         thread.withLock { $0 = handle }
     }
@@ -244,7 +248,9 @@ package final class PluginThread: Sendable {
 
     // MARK: The thread
 
-    private func run(_ first: EventHooks, _ deliveries: EventDeliveries, _ view: PolicyStoreView) {
+    private func run(
+        _ first: EventHooks, _ deliveries: EventDeliveries, _ recovery: AuditRecovery, _ view: PolicyStoreView
+    ) {
         var plugins = first
         var batch: [Job] = []
         var receipts: [Receipt] = []
@@ -256,7 +262,7 @@ package final class PluginThread: Sendable {
         while true {
             watchdog.beginWaiting()
             jobs.take(
-                into: &batch, deadline: min(nextTick, deliveries.due))
+                into: &batch, deadline: recovery.isDue(plugins) ? .now : min(nextTick, deliveries.due))
             var taken = 0
             for job in batch {
                 // It only wakes the thread, and must not split the records into two syncs.
@@ -282,6 +288,7 @@ package final class PluginThread: Sendable {
                     plugins = replace(plugins, by: new.value, change, view, done)
                     hasMissedActivation = plugins.set.shared?.activation != new.value.set.shared?.activation
                     watch(plugins, deliveries)
+                    recovery.begin(plugins)
                     // Only now does the new set listen.
                     if plugins === new.value { node.bus.publish([.plugin(.loaded)]) }
                 case .stop: isStopping = true
@@ -297,7 +304,12 @@ package final class PluginThread: Sendable {
                     watchdog.begin(.maintenance)
                 }
                 writeSummaries(plugins, isLast: true)
+                recovery.stop(plugins)
                 return plugins.shutdown()
+            }
+            if recovery.isDue(plugins) {
+                watchdog.begin(.audit)
+                write(recovery.nextRecords(plugins), plugins)
             }
             watchdog.begin(.events)
             deliveries.take(subscriber.take())
@@ -307,6 +319,7 @@ package final class PluginThread: Sendable {
                 nextTick = now + Self.tickInterval
                 watchdog.begin(.maintenance)
                 tick(plugins)
+                recovery.tick(plugins)
                 deliveries.store(plugins)
                 publish(deliveries)
             }

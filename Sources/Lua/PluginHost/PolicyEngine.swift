@@ -65,7 +65,8 @@ package final class PolicyEngine: Sendable {
     /// Wraps a loaded set. Nothing runs before `start`.
     package init(
         set: PluginSet, directory: String, environment: PluginEnvironment, node: Node,
-        sharedFeeds: SharedFeeds = SharedFeeds(), logger: Logger, fatal: @escaping FatalHandler
+        sharedFeeds: SharedFeeds = SharedFeeds(), auditReports: AuditReports = AuditReports(), logger: Logger,
+        fatal: @escaping FatalHandler
     ) {
         holder = PluginSetHolder(set)
         self.environment = environment
@@ -74,7 +75,7 @@ package final class PolicyEngine: Sendable {
         self.node = node
         startID = String(timeSince1970().wholeMilliseconds, radix: 36)
         thread = PluginThread(
-            node: node, sharedFeeds: sharedFeeds, sinkDirectory: environment.sinkDirectory,
+            node: node, sharedFeeds: sharedFeeds, auditReports: auditReports, sinkDirectory: environment.sinkDirectory,
             idPrefix: environment.idPrefix, startID: startID,
             watchdog: PluginWatchdog(
                 timeout: environment.auditTimeout, sinkDirectory: environment.sinkDirectory, logger: logger),

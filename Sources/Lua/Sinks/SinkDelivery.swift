@@ -90,12 +90,12 @@ package final class SinkDelivery: Sendable {
     }
 }
 
-/// The lines that a plugin had written at one moment and that a crash would lose.
+/// The lines that some sinks had accepted at one moment.
 package struct SinkTicket: Sendable {
     private let parts: [(delivery: SinkDelivery, accepted: UInt64)]
 
     package init(_ deliveries: [SinkDelivery]) {
-        parts = deliveries.filter(\.isVolatile).map { ($0, $0.state.accepted) }
+        parts = deliveries.map { ($0, $0.state.accepted) }
     }
 
     /// Whether the receivers have all of them.

@@ -3,6 +3,7 @@
 import ArgumentParser
 import FoundationEssentials
 import Glibc
+import MoonraftAdminWire
 import MoonraftBase
 import MoonraftBolt
 import MoonraftCryptography
@@ -14,6 +15,7 @@ import MoonraftSnapshots
 import MoonraftTOML
 import MoonraftText
 import MoonraftThreads
+import MoonraftWire
 
 struct BackupCommand: MoonraftMember.CommandGroup {
     static let configuration = CommandConfiguration(
@@ -21,7 +23,7 @@ struct BackupCommand: MoonraftMember.CommandGroup {
         abstract: "List, verify and restore an archive of backups.",
         subcommands: [
             BackupListCommand.self, BackupVerifyCommand.self, BackupDrillCommand.self, BackupRestoreCommand.self,
-            BackupKeysCommand.self,
+            BackupKeysCommand.self, BackupHistoryCommand.self,
         ])
 }
 
@@ -294,16 +296,44 @@ struct BackupKeysCommand: ParsableCommand {
         }
         let reader = try archive.open(reading, skipsDamagedBases: true).reader
         try reader.restore(to: try reading.point(), onlyKeys: true) { state in
-            try state.keys(withPrefix: prefix, matching: KeyPatterns(match)) { bytes in
-                var rest = bytes[...]
-                while !rest.isEmpty {
-                    let count = rest.withUnsafeBytes { write(STDOUT_FILENO, $0.baseAddress, $0.count) }
-                    guard count > 0 else {
-                        throw ArchiveError("cannot write the keys: \(String(cString: strerror(errno)))")
-                    }
-                    rest.removeFirst(count)
-                }
+            try state.keys(withPrefix: prefix, matching: KeyPatterns(match), writeForMoonctl)
+        }
+    }
+}
+
+/// For `moonctl history`. Writes a `HistoryResponse` to standard output.
+struct BackupHistoryCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "history", abstract: "Write the versions of some keys for moonctl.", shouldDisplay: false)
+
+    @Option(help: "A HistoryRequest, in Base64.") var request: String
+    @Flag(help: "Add the old and the new value to each version.") var values = false
+    @OptionGroup var reading: ReadingOptions
+    @OptionGroup var archive: ArchiveOptions
+
+    func run() throws {
+        guard let bytes = Base64.decode(request.utf8) else {
+            throw ConfigurationError(message: "--request is not Base64")
+        }
+        let history = ArchiveHistory(try Moonraftpb_HistoryRequest(serializedBytes: bytes), hasValues: values)
+        let steps = ProgressSteps()
+        let reader = try archive.open(reading, steps: steps).reader
+        let response = try steps.run {
+            try history.run(reader) {
+                warn("Searching the archive from \($0.description)")
+            } warn: {
+                warn("warning: the archive lacks the revisions \($0.lowerBound) to \($0.upperBound)")
             }
         }
+        try writeForMoonctl(response.encoded)
+    }
+}
+
+private func writeForMoonctl(_ bytes: [UInt8]) throws(ArchiveError) {
+    var rest = bytes[...]
+    while !rest.isEmpty {
+        let count = rest.withUnsafeBytes { write(STDOUT_FILENO, $0.baseAddress, $0.count) }
+        guard count > 0 else { throw ArchiveError("cannot write the result: \(String(cString: strerror(errno)))") }
+        rest.removeFirst(count)
     }
 }

@@ -12,8 +12,8 @@ import MoonraftWire
 
 /// The audit records, the plugins and the failures of plugins on all members.
 struct AuditService: Sendable {
-    /// The newest requests of all members, oldest first, and whether there may be older ones.
-    typealias Found = (rows: [AuditView.Row], more: Bool, problems: [Moonraftpb_MemberProblem])
+    /// The records of one member or of the history, oldest first, and whether it may have older ones.
+    private typealias Part = (rows: [AuditView.Row], more: Bool)
 
     private static let auditQuery = MemberQuery<Moonraftpb_AuditRequest, Moonraftpb_AuditResponse>("audit")
     private static let pluginsQuery = MemberQuery<Moonraftpb_PluginsRequest, Moonraftpb_PluginsResponse>("plugins")
@@ -32,30 +32,60 @@ struct AuditService: Sendable {
         let query = try AuditQuery(wanted)
         wanted.since = query.since ?? ""
         wanted.until = query.until ?? ""
-        find(wanted, limit: wanted.requestLimit, for: request) { found in
-            var response = Moonraftpb_AuditResponse()
-            response.header = request.context.generatedHeader()
-            response.records = found.rows.map { String(decoding: $0.line, as: UTF8.self) }
-            response.more = found.more
-            response.problems = found.problems
-            request.respond(response.encoded)
+        member.ask(Self.auditQuery, wanted, for: request) { [self, wanted] members in
+            let reports = members.compactMap(\.value)
+            let parts = reports.map { (rows: AuditView.rows($0.records.map { Array($0.utf8) }), more: $0.more) }
+            let gaps = absentees(members) + reports.flatMap(\.problems)
+            let (response, since) = merged(parts, gaps, for: wanted)
+            guard let set = member.plugins?.holder.current,
+                let history = HistoryAudit(
+                    query, limit: wanted.requestLimit, since: since,
+                    gaps: gaps.filter { wanted.lacks($0, since: since) })
+            else { return respond(request, response) }
+            member.api.rangeThread.read(request.context, for: request.call.flow) { [node = member.node] _, reader in
+                history.search(node, set, reader: reader)
+            } then: { result in
+                let found = (try? result.get()) ?? HistoryAudit.Found()
+                var late = member.problem("there was no time to search the history; narrow the search with a time")
+                late.until = found.stoppedAt ?? ""
+                let rebuilt = (rows: AuditView.rows(found.lines), more: found.more)
+                respond(
+                    request, merged(parts + [rebuilt], gaps + (late.until.isEmpty ? [] : [late]), for: wanted).response)
+            }
         }
     }
 
-    func find(_ wanted: Moonraftpb_AuditRequest, limit: Int, for request: Request, _ body: @escaping (Found) -> Void) {
-        member.ask(Self.auditQuery, wanted, for: request) { [self] members in
-            let reports = members.compactMap(\.value)
-            let each = reports.map { (rows: AuditView.rows($0.records.map { Array($0.utf8) }), more: $0.more) }
-            // Before the oldest record of a member that has more, the list would have gaps.
-            let start = each.filter(\.more).compactMap(\.rows.first?.time).max() ?? ""
-            let rows = each.flatMap(\.rows).filter { $0.time >= start }.sorted { $0.time < $1.time }
-            let more = rows.count > limit || each.contains(where: \.more)
-            let shown = Array(rows.suffix(limit))
-            // A request that was found by its id has no older records.
-            let since = more || !wanted.id.isEmpty ? shown.first?.time ?? wanted.since : wanted.since
-            let gaps = (absentees(members) + reports.flatMap(\.problems)).filter { wanted.lacks($0, since: since) }
-            body((shown, more, gaps.sorted { ($0.member, $0.since) < ($1.member, $1.since) }))
-        }
+    private func respond(_ request: Request, _ found: Moonraftpb_AuditResponse) {
+        var response = found
+        response.header = request.context.generatedHeader()
+        request.respond(response.encoded)
+    }
+
+    /// The newest requests of all parts, and the time at which they begin.
+    private func merged(_ parts: [Part], _ gaps: [Moonraftpb_MemberProblem], for wanted: Moonraftpb_AuditRequest)
+        -> (response: Moonraftpb_AuditResponse, since: String)
+    {
+        // Before the oldest record of a part that has more, the list would have gaps.
+        let start = parts.filter(\.more).compactMap(\.rows.first?.time).max() ?? ""
+        let rows = AuditView.merged(parts.flatMap(\.rows)).filter { $0.time >= start }
+        let shown = rows.suffix(wanted.requestLimit)
+        var response = Moonraftpb_AuditResponse()
+        response.records = shown.map { String(decoding: $0.line, as: UTF8.self) }
+        response.more = rows.count > shown.count || parts.contains(where: \.more)
+        // A request that was found by its id has no older records.
+        let since = response.more || !wanted.id.isEmpty ? shown.first?.time ?? wanted.since : wanted.since
+        response.problems = (gaps.filter { wanted.lacks($0, since: since) } + shown.compactMap(gap))
+            .sorted { ($0.member, $0.since) < ($1.member, $1.since) }
+        return (response, since)
+    }
+
+    private func gap(notice row: AuditView.Row) -> Moonraftpb_MemberProblem? {
+        guard AuditView.isGap(row.record), let reason = row.record["details"]?["reason"]?.string else { return nil }
+        var gap = member.problem("\(reason), so the last reads, rejections and changes of users may have no record")
+        if let end = row.id.firstIndex(of: "/") { gap.member = String(row.id[..<end]) }
+        gap.until = row.time
+        gap.lasting = true
+        return gap
     }
 
     /// The members that have not responded, and the former ones.
@@ -209,6 +239,5 @@ extension AuditQuery {
         plugin = request.plugin.isEmpty ? nil : request.plugin
         isRejected = request.rejected
         isWrite = request.writes
-        revisions = Set(request.revisions)
     }
 }

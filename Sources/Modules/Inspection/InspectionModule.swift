@@ -1,6 +1,7 @@
 import MoonraftAPI
 import MoonraftAdminWire
 import MoonraftModuleKit
+import MoonraftSettings
 
 extension Method {
     private static let inspection = "moonraftpb.Inspection"
@@ -10,7 +11,7 @@ extension Method {
     package static let history = Method(
         MethodDefinition(
             inspection, "History", callers: .users,
-            traits: [.usesKeys, .isOrdinaryLoad, .asksAllMembers, .isForOwnPages],
+            traits: [.usesKeys, .isOrdinaryLoad, .isForOwnPages],
             auditKind: .range, subject: .text("history"),
             json: ("inspection/history", Moonraftpb_HistoryRequest.self, Moonraftpb_HistoryResponse.self)))
     package static let usage = Method(
@@ -46,8 +47,19 @@ extension Method {
             json: ("holdings/end", Moonraftpb_EndHoldingRequest.self, Moonraftpb_HoldingsResponse.self)))
 }
 
+struct HistorySection: SettingsSection {
+    let authorRoles = Setting.strings(
+        "history.author-roles",
+        """
+        Roles that see the authors in the history of the keys that they may read, as administrators do. "*" stands for \
+        every reader.
+        """)
+}
+
 /// Calls with which operators look into a cluster: its keys, its audit records, its plugins, and what its clients hold.
 package final class InspectionModule: Module {
+    package static let settings: [any SettingsSection] = [HistorySection()]
+
     private let keys: KeyService
     private let audit: AuditService
     private let auditor: AuditorRegistration
@@ -57,7 +69,7 @@ package final class InspectionModule: Module {
     package init(_ member: MemberHandle) {
         audit = AuditService(member: member)
         auditor = AuditorRegistration(member)
-        keys = KeyService(member, audit)
+        keys = KeyService(member)
         holdings = HoldingsService(member: member)
     }
 

@@ -5,28 +5,29 @@ import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftModuleKit
+import MoonraftPluginRuntime
 import MoonraftRPC
+import MoonraftSettings
 import MoonraftStateMachine
 import MoonraftThreads
 import MoonraftWire
 import SwiftProtobuf
 import Synchronization
 
-/// The history of a key, and the usage of a prefix.
+/// The history of keys, and the usage of a prefix.
 final class KeyService: Sendable {
     /// Usage requests of one event loop that wait for the range thread or run on it.
     static let maxMeasurements = 4
     static let maxUsageNodes = 100_000.0
-    static let maxVersions = 1000
 
     private let rangeThread: RangeThread
-    private let audit: AuditService
+    private let authorRoles: Set<String>
     /// By event loop.
     private let measurements = Mutex([Int: Int]())
 
-    init(_ member: MemberHandle, _ audit: AuditService) {
+    init(_ member: MemberHandle) {
         rangeThread = member.api.rangeThread
-        self.audit = audit
+        authorRoles = Set(member.settings.configuration[HistorySection()].authorRoles)
     }
 
     /// Admits a request as a range without values. `body` gets that range as the plugins have left it.
@@ -63,41 +64,65 @@ final class KeyService: Sendable {
 
     func history(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let wanted: Moonraftpb_HistoryRequest = try decodeMessage(message)
-        let limit = wanted.limit == 0 ? 20 : min(Int(wanted.limit), Self.maxVersions)
-        try admitRange(request, key: Array(wanted.key), rangeEnd: [], isSerializable: false) { [self] request, range in
-            let context = request.context
-            let store = context.node.store
-            var response = Moonraftpb_HistoryResponse()
-            response.header = context.generatedHeader()
-            response.compactRevision = max(0, store.compactRevision)
-            let times = context.status.replicated.times.withLock { $0 }
-            if wanted.time > 0 {
-                response.addPoint(at: wanted.time, times, now: secondsSince1970())
-                let table = context.status.replicated.timers.withLock { $0 }
-                for derivation in request.path.gate?.engine.holder.current.derivations ?? [] {
-                    for prefix in derivation.prefixes where prefix != derivation.obstacle(in: table, store)?.key {
-                        response.derivedPrefixes[String(decoding: prefix, as: UTF8.self)] = derivation.plugin
-                    }
-                }
-                return respond(request, response, about: range)
-            }
-            let versions = range.key.withUnsafeBytes {
-                store.versions(of: $0, before: wanted.before > 0 ? wanted.before : .max, limit: limit + 1)
-            }
-            response.versions = versions.prefix(limit).map { .init($0, times) }
-            response.more = versions.count > limit
-            request.path.decide(for: request.call) {
-                request.isFromAdministrator
-            } then: { [self] isAdministrator in
-                response.hasAuthors_p = isAdministrator
-                guard isAdministrator, !versions.isEmpty else { return respond(request, response, about: range) }
-                audit.find(response.authorsQuery, limit: .max, for: request) { [self] found in
-                    response.addAuthors(found.rows, of: range.key)
-                    if response.versions.contains(where: \.requestID.isEmpty) { response.problems = found.problems }
-                    respond(request, response, about: range)
-                }
+        try admitRange(request, key: Array(wanted.key), rangeEnd: Array(wanted.rangeEnd), isSerializable: false) {
+            [self] request, range in
+            let times = request.context.status.replicated.times.withLock { $0 }
+            if wanted.time > 0 { return respond(request, point(at: wanted.time, times, for: request), about: range) }
+            request.path.decide(for: request.call) { [self] in
+                seesAuthors(request)
+            } then: { [self] showsAuthors in
+                guard showsAuthors || !wanted.hasUser else { return request.reject(.authorsAreHidden) }
+                var search = HistorySearch(wanted)
+                search.wanted.key = range.key
+                search.wanted.rangeEnd = range.rangeEnd
+                search.showsAuthors = showsAuthors
+                run(search, times, for: request, about: range)
             }
         }
+    }
+
+    private func seesAuthors(_ request: Request) -> Bool {
+        if authorRoles.contains("*") || request.isFromAdministrator { return true }
+        let identity = try? request.path.gate?.identity(admitted: request.call, request.user).get()
+        return !authorRoles.isDisjoint(with: identity?.roles ?? [])
+    }
+
+    private func run(
+        _ search: HistorySearch, _ times: RevisionTimes, for request: Request, about range: Etcdserverpb_RangeRequest
+    ) {
+        rangeThread.read(request.context, for: request.call.flow) { store, reader in
+            try search.page(of: store, times, reader: reader)
+        } then: { [self] result in
+            switch result {
+            case .success(var response):
+                response.header = request.context.generatedHeader()
+                respond(request, response, about: range)
+            case .failure(let status): request.reject(status)
+            }
+        }
+    }
+
+    /// The revision of a time.
+    private func point(at second: Int64, _ times: RevisionTimes, for request: Request) -> Moonraftpb_HistoryResponse {
+        let store = request.context.node.store
+        var response = Moonraftpb_HistoryResponse()
+        response.header = request.context.generatedHeader()
+        response.compactRevision = max(0, store.compactRevision)
+        do {
+            if let found = try times.point(at: second, current: response.header.revision, now: secondsSince1970()) {
+                response.point.revision = found.revision
+                response.point.time = found.second
+            }
+        } catch {
+            response.isAmbiguous = true
+        }
+        let table = request.context.status.replicated.timers.withLock { $0 }
+        for derivation in request.path.gate?.engine.holder.current.derivations ?? [] {
+            for prefix in derivation.prefixes where prefix != derivation.obstacle(in: table, store)?.key {
+                response.derivedPrefixes[String(decoding: prefix, as: UTF8.self)] = derivation.plugin
+            }
+        }
+        return response
     }
 
     // MARK: Usage
@@ -159,4 +184,9 @@ final class KeyService: Sendable {
         response.dbSizeQuota = context.options.quotaBytes ?? 0
         return response
     }
+}
+
+extension RPCStatus {
+    fileprivate static let authorsAreHidden = RPCStatus(
+        .permissionDenied, "moonraft: only administrators and the roles in history.author-roles can search by author")
 }

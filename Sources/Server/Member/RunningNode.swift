@@ -93,12 +93,14 @@ package final class RunningNode {
         memberSettings = MemberSettings(loaded, node)
         let agreement = PluginAgreement(plugins.set, logger: logger)
         let feeds = SharedFeeds()
+        let auditReports = AuditReports()
         peers = try PeerWiring(
-            node: node, settings: loaded, topics: [agreement, feeds, plugins.environment.rates], tls: peerTLS)
+            node: node, settings: loaded, topics: [agreement, feeds, auditReports, plugins.environment.rates],
+            tls: peerTLS)
         let wiring = peers
         policy = PolicyEngine(
             set: plugins.set, directory: plugins.directory, environment: plugins.environment,
-            node: node, sharedFeeds: feeds, logger: logger, fatal: fatal)
+            node: node, sharedFeeds: feeds, auditReports: auditReports, logger: logger, fatal: fatal)
         try SinkNumbers.convert(in: policy.sinkDirectory)
         try policy.start()
         reloader = Reloader(policy, loaded, logger: logger, bus: node.bus) { agreement.changed($0) }

@@ -27,8 +27,8 @@ struct VersionCommand: ParsableCommand {
         peer protocol     \(PeerTransport.protocolVersion)
         commands          format \(Command.formatVersion)
         feature levels    \(FeatureLevel.oldest) to \(FeatureLevel.newest)
-        data directory    log \(WAL.formatVersion), database \(Backend.formatVersion)
-        snapshots         database \(Backend.formatVersion)
+        data directory    log \(WAL.formatVersion), database \(Backend.formatVersions.upperBound)
+        snapshots         database \(Backend.formatVersions.upperBound)
         """
     }
 }

@@ -345,9 +345,32 @@ package nonisolated struct Moonraftpb_HistoryRequest: Sendable {
   /// Seconds since 1970. If it is set, the response has `point` instead of versions.
   package var time: Int64 = 0
 
+  /// As in a range request.
+  package var rangeEnd: Data = Data()
+
+  /// Also the changes of the revision `before` that precede this position in it.
+  package var beforeSub: Int64 = 0
+
+  /// Seconds since 1970. Only versions that may have been written from `since` on, and before `until`; 0 for no limit.
+  package var since: Int64 = 0
+
+  package var until: Int64 = 0
+
+  /// Only the versions of this user; empty for anonymous callers. The caller must be allowed to see authors.
+  package var user: String {
+    get {_user ?? String()}
+    set {_user = newValue}
+  }
+  /// Returns true if `user` has been explicitly set.
+  package var hasUser: Bool {self._user != nil}
+  /// Clears the value of `user`. Subsequent reads from it will return its default value.
+  package mutating func clearUser() {self._user = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
+
+  fileprivate var _user: String? = nil
 }
 
 /// The revision that the cluster had at the beginning of a second.
@@ -383,15 +406,22 @@ package nonisolated struct Moonraftpb_HistoryResponse: Sendable {
   /// Newest first.
   package var versions: [Moonraftpb_KeyVersion] = []
 
+  /// A search of many revisions can have more although it has found fewer versions than its limit.
   package var more: Bool = false
+
+  /// With `more`: `before` and `before_sub` of the request that continues.
+  package var nextBefore: Int64 = 0
+
+  package var nextBeforeSub: Int64 = 0
+
+  /// Whether a compaction may have removed versions that the request asks for.
+  package var isCompacted: Bool = false
 
   /// Read an older version at this revision. It is 0 before the first compaction.
   package var compactRevision: Int64 = 0
 
-  /// Whether the audit files were searched for authors. That needs an administrator.
+  /// Whether the caller may see authors.
   package var hasAuthors_p: Bool = false
-
-  package var problems: [Moonraftpb_MemberProblem] = []
 
   /// Absent if the cluster has no record of the requested time, or if it is ambiguous.
   package var point: Moonraftpb_PointInTime {
@@ -428,25 +458,54 @@ package nonisolated struct Moonraftpb_KeyVersion: Sendable {
 
   package var valueSize: Int64 = 0
 
-  /// It was written between these times, in milliseconds since 1970. They are equal if they come from an audit record.
+  /// It was written between these times, in milliseconds since 1970.
   /// `earliest` is 0 if it is unknown.
   package var earliest: Int64 = 0
 
   package var latest: Int64 = 0
 
-  /// From the audit record; all are empty without one. `user` is empty for an anonymous caller.
+  /// Empty if no request has made the change, or if its author is unknown.
   package var requestID: String = String()
 
+  /// Empty for an anonymous caller.
   package var user: String = String()
-
-  package var peer: String = String()
 
   /// The plugin that has added the write to the request.
   package var plugin: String = String()
 
+  /// "client", "plugin", "lease" or "unknown"; empty if the caller may not see authors.
+  package var cause: String = String()
+
+  package var key: Data = Data()
+
+  /// The position of the change in its revision.
+  package var sub: Int64 = 0
+
+  /// Only from an archive: the value, and the one that it has replaced.
+  package var value: Data {
+    get {_value ?? Data()}
+    set {_value = newValue}
+  }
+  /// Returns true if `value` has been explicitly set.
+  package var hasValue: Bool {self._value != nil}
+  /// Clears the value of `value`. Subsequent reads from it will return its default value.
+  package mutating func clearValue() {self._value = nil}
+
+  package var previousValue: Data {
+    get {_previousValue ?? Data()}
+    set {_previousValue = newValue}
+  }
+  /// Returns true if `previousValue` has been explicitly set.
+  package var hasPreviousValue: Bool {self._previousValue != nil}
+  /// Clears the value of `previousValue`. Subsequent reads from it will return its default value.
+  package mutating func clearPreviousValue() {self._previousValue = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
+
+  fileprivate var _value: Data? = nil
+  fileprivate var _previousValue: Data? = nil
 }
 
 package nonisolated struct Moonraftpb_UsageRequest: Sendable {
@@ -597,9 +656,6 @@ package nonisolated struct Moonraftpb_AuditRequest: Sendable {
 
   /// Only requests that change something or try to.
   package var writes: Bool = false
-
-  /// Only the requests that have created these revisions.
-  package var revisions: [Int64] = []
 
   /// The newest requests, from 1 to 1,000; 0 means 100.
   package var limit: UInt32 = 0
@@ -1397,7 +1453,7 @@ nonisolated extension Moonraftpb_EvalResponse: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Moonraftpb_HistoryRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".HistoryRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}key\0\u{1}before\0\u{1}limit\0\u{1}time\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}key\0\u{1}before\0\u{1}limit\0\u{1}time\0\u{3}range_end\0\u{3}before_sub\0\u{1}since\0\u{1}until\0\u{1}user\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1409,12 +1465,21 @@ nonisolated extension Moonraftpb_HistoryRequest: SwiftProtobuf.Message, SwiftPro
       case 2: try { try decoder.decodeSingularInt64Field(value: &self.before) }()
       case 3: try { try decoder.decodeSingularUInt32Field(value: &self.limit) }()
       case 4: try { try decoder.decodeSingularInt64Field(value: &self.time) }()
+      case 5: try { try decoder.decodeSingularBytesField(value: &self.rangeEnd) }()
+      case 6: try { try decoder.decodeSingularInt64Field(value: &self.beforeSub) }()
+      case 7: try { try decoder.decodeSingularInt64Field(value: &self.since) }()
+      case 8: try { try decoder.decodeSingularInt64Field(value: &self.until) }()
+      case 9: try { try decoder.decodeSingularStringField(value: &self._user) }()
       default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
     if !self.key.isEmpty {
       try visitor.visitSingularBytesField(value: self.key, fieldNumber: 1)
     }
@@ -1427,6 +1492,21 @@ nonisolated extension Moonraftpb_HistoryRequest: SwiftProtobuf.Message, SwiftPro
     if self.time != 0 {
       try visitor.visitSingularInt64Field(value: self.time, fieldNumber: 4)
     }
+    if !self.rangeEnd.isEmpty {
+      try visitor.visitSingularBytesField(value: self.rangeEnd, fieldNumber: 5)
+    }
+    if self.beforeSub != 0 {
+      try visitor.visitSingularInt64Field(value: self.beforeSub, fieldNumber: 6)
+    }
+    if self.since != 0 {
+      try visitor.visitSingularInt64Field(value: self.since, fieldNumber: 7)
+    }
+    if self.until != 0 {
+      try visitor.visitSingularInt64Field(value: self.until, fieldNumber: 8)
+    }
+    try { if let v = self._user {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 9)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1435,6 +1515,11 @@ nonisolated extension Moonraftpb_HistoryRequest: SwiftProtobuf.Message, SwiftPro
     if lhs.before != rhs.before {return false}
     if lhs.limit != rhs.limit {return false}
     if lhs.time != rhs.time {return false}
+    if lhs.rangeEnd != rhs.rangeEnd {return false}
+    if lhs.beforeSub != rhs.beforeSub {return false}
+    if lhs.since != rhs.since {return false}
+    if lhs.until != rhs.until {return false}
+    if lhs._user != rhs._user {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1477,7 +1562,7 @@ nonisolated extension Moonraftpb_PointInTime: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Moonraftpb_HistoryResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".HistoryResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}versions\0\u{1}more\0\u{3}compact_revision\0\u{3}has_authors\0\u{1}problems\0\u{1}point\0\u{4}\u{2}derived_prefixes\0\u{3}is_ambiguous\0\u{c}\u{8}\u{1}")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}versions\0\u{1}more\0\u{3}compact_revision\0\u{3}has_authors\0\u{2}\u{2}point\0\u{4}\u{2}derived_prefixes\0\u{3}is_ambiguous\0\u{3}next_before\0\u{3}next_before_sub\0\u{3}is_compacted\0\u{c}\u{6}\u{1}\u{c}\u{8}\u{1}")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1490,10 +1575,12 @@ nonisolated extension Moonraftpb_HistoryResponse: SwiftProtobuf.Message, SwiftPr
       case 3: try { try decoder.decodeSingularBoolField(value: &self.more) }()
       case 4: try { try decoder.decodeSingularInt64Field(value: &self.compactRevision) }()
       case 5: try { try decoder.decodeSingularBoolField(value: &self.hasAuthors_p) }()
-      case 6: try { try decoder.decodeRepeatedMessageField(value: &self.problems) }()
       case 7: try { try decoder.decodeSingularMessageField(value: &self._point) }()
       case 9: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.derivedPrefixes) }()
       case 10: try { try decoder.decodeSingularBoolField(value: &self.isAmbiguous) }()
+      case 11: try { try decoder.decodeSingularInt64Field(value: &self.nextBefore) }()
+      case 12: try { try decoder.decodeSingularInt64Field(value: &self.nextBeforeSub) }()
+      case 13: try { try decoder.decodeSingularBoolField(value: &self.isCompacted) }()
       default: break
       }
     }
@@ -1519,9 +1606,6 @@ nonisolated extension Moonraftpb_HistoryResponse: SwiftProtobuf.Message, SwiftPr
     if self.hasAuthors_p != false {
       try visitor.visitSingularBoolField(value: self.hasAuthors_p, fieldNumber: 5)
     }
-    if !self.problems.isEmpty {
-      try visitor.visitRepeatedMessageField(value: self.problems, fieldNumber: 6)
-    }
     try { if let v = self._point {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
     } }()
@@ -1531,6 +1615,15 @@ nonisolated extension Moonraftpb_HistoryResponse: SwiftProtobuf.Message, SwiftPr
     if self.isAmbiguous != false {
       try visitor.visitSingularBoolField(value: self.isAmbiguous, fieldNumber: 10)
     }
+    if self.nextBefore != 0 {
+      try visitor.visitSingularInt64Field(value: self.nextBefore, fieldNumber: 11)
+    }
+    if self.nextBeforeSub != 0 {
+      try visitor.visitSingularInt64Field(value: self.nextBeforeSub, fieldNumber: 12)
+    }
+    if self.isCompacted != false {
+      try visitor.visitSingularBoolField(value: self.isCompacted, fieldNumber: 13)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1538,9 +1631,11 @@ nonisolated extension Moonraftpb_HistoryResponse: SwiftProtobuf.Message, SwiftPr
     if lhs._header != rhs._header {return false}
     if lhs.versions != rhs.versions {return false}
     if lhs.more != rhs.more {return false}
+    if lhs.nextBefore != rhs.nextBefore {return false}
+    if lhs.nextBeforeSub != rhs.nextBeforeSub {return false}
+    if lhs.isCompacted != rhs.isCompacted {return false}
     if lhs.compactRevision != rhs.compactRevision {return false}
     if lhs.hasAuthors_p != rhs.hasAuthors_p {return false}
-    if lhs.problems != rhs.problems {return false}
     if lhs._point != rhs._point {return false}
     if lhs.isAmbiguous != rhs.isAmbiguous {return false}
     if lhs.derivedPrefixes != rhs.derivedPrefixes {return false}
@@ -1551,7 +1646,7 @@ nonisolated extension Moonraftpb_HistoryResponse: SwiftProtobuf.Message, SwiftPr
 
 nonisolated extension Moonraftpb_KeyVersion: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".KeyVersion"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}revision\0\u{1}deleted\0\u{3}value_size\0\u{1}earliest\0\u{1}latest\0\u{3}request_id\0\u{1}user\0\u{1}peer\0\u{1}plugin\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}revision\0\u{1}deleted\0\u{3}value_size\0\u{1}earliest\0\u{1}latest\0\u{3}request_id\0\u{1}user\0\u{2}\u{2}plugin\0\u{1}cause\0\u{1}key\0\u{1}sub\0\u{1}value\0\u{3}previous_value\0\u{c}\u{8}\u{1}")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1566,14 +1661,22 @@ nonisolated extension Moonraftpb_KeyVersion: SwiftProtobuf.Message, SwiftProtobu
       case 5: try { try decoder.decodeSingularInt64Field(value: &self.latest) }()
       case 6: try { try decoder.decodeSingularStringField(value: &self.requestID) }()
       case 7: try { try decoder.decodeSingularStringField(value: &self.user) }()
-      case 8: try { try decoder.decodeSingularStringField(value: &self.peer) }()
       case 9: try { try decoder.decodeSingularStringField(value: &self.plugin) }()
+      case 10: try { try decoder.decodeSingularStringField(value: &self.cause) }()
+      case 11: try { try decoder.decodeSingularBytesField(value: &self.key) }()
+      case 12: try { try decoder.decodeSingularInt64Field(value: &self.sub) }()
+      case 13: try { try decoder.decodeSingularBytesField(value: &self._value) }()
+      case 14: try { try decoder.decodeSingularBytesField(value: &self._previousValue) }()
       default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
     if self.revision != 0 {
       try visitor.visitSingularInt64Field(value: self.revision, fieldNumber: 1)
     }
@@ -1595,12 +1698,24 @@ nonisolated extension Moonraftpb_KeyVersion: SwiftProtobuf.Message, SwiftProtobu
     if !self.user.isEmpty {
       try visitor.visitSingularStringField(value: self.user, fieldNumber: 7)
     }
-    if !self.peer.isEmpty {
-      try visitor.visitSingularStringField(value: self.peer, fieldNumber: 8)
-    }
     if !self.plugin.isEmpty {
       try visitor.visitSingularStringField(value: self.plugin, fieldNumber: 9)
     }
+    if !self.cause.isEmpty {
+      try visitor.visitSingularStringField(value: self.cause, fieldNumber: 10)
+    }
+    if !self.key.isEmpty {
+      try visitor.visitSingularBytesField(value: self.key, fieldNumber: 11)
+    }
+    if self.sub != 0 {
+      try visitor.visitSingularInt64Field(value: self.sub, fieldNumber: 12)
+    }
+    try { if let v = self._value {
+      try visitor.visitSingularBytesField(value: v, fieldNumber: 13)
+    } }()
+    try { if let v = self._previousValue {
+      try visitor.visitSingularBytesField(value: v, fieldNumber: 14)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1612,8 +1727,12 @@ nonisolated extension Moonraftpb_KeyVersion: SwiftProtobuf.Message, SwiftProtobu
     if lhs.latest != rhs.latest {return false}
     if lhs.requestID != rhs.requestID {return false}
     if lhs.user != rhs.user {return false}
-    if lhs.peer != rhs.peer {return false}
     if lhs.plugin != rhs.plugin {return false}
+    if lhs.cause != rhs.cause {return false}
+    if lhs.key != rhs.key {return false}
+    if lhs.sub != rhs.sub {return false}
+    if lhs._value != rhs._value {return false}
+    if lhs._previousValue != rhs._previousValue {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1848,7 +1967,7 @@ nonisolated extension Moonraftpb_UsageNode: SwiftProtobuf.Message, SwiftProtobuf
 
 nonisolated extension Moonraftpb_AuditRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".AuditRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}user\0\u{1}prefix\0\u{1}since\0\u{1}until\0\u{1}rpc\0\u{1}plugin\0\u{1}rejected\0\u{1}writes\0\u{1}revisions\0\u{1}limit\0\u{1}address\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}user\0\u{1}prefix\0\u{1}since\0\u{1}until\0\u{1}rpc\0\u{1}plugin\0\u{1}rejected\0\u{1}writes\0\u{2}\u{2}limit\0\u{1}address\0\u{c}\u{a}\u{1}")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1865,7 +1984,6 @@ nonisolated extension Moonraftpb_AuditRequest: SwiftProtobuf.Message, SwiftProto
       case 7: try { try decoder.decodeSingularStringField(value: &self.plugin) }()
       case 8: try { try decoder.decodeSingularBoolField(value: &self.rejected) }()
       case 9: try { try decoder.decodeSingularBoolField(value: &self.writes) }()
-      case 10: try { try decoder.decodeRepeatedInt64Field(value: &self.revisions) }()
       case 11: try { try decoder.decodeSingularUInt32Field(value: &self.limit) }()
       case 12: try { try decoder.decodeSingularStringField(value: &self.address) }()
       default: break
@@ -1905,9 +2023,6 @@ nonisolated extension Moonraftpb_AuditRequest: SwiftProtobuf.Message, SwiftProto
     if self.writes != false {
       try visitor.visitSingularBoolField(value: self.writes, fieldNumber: 9)
     }
-    if !self.revisions.isEmpty {
-      try visitor.visitPackedInt64Field(value: self.revisions, fieldNumber: 10)
-    }
     if self.limit != 0 {
       try visitor.visitSingularUInt32Field(value: self.limit, fieldNumber: 11)
     }
@@ -1927,7 +2042,6 @@ nonisolated extension Moonraftpb_AuditRequest: SwiftProtobuf.Message, SwiftProto
     if lhs.plugin != rhs.plugin {return false}
     if lhs.rejected != rhs.rejected {return false}
     if lhs.writes != rhs.writes {return false}
-    if lhs.revisions != rhs.revisions {return false}
     if lhs.limit != rhs.limit {return false}
     if lhs.address != rhs.address {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}

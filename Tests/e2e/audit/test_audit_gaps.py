@@ -8,6 +8,7 @@ from datetime import datetime, timezone
 
 import pytest
 
+from authors import has_noted_its_first_record
 from cluster import Cluster
 from clusters import FLAGS
 from harness import ROOT, SERVER_BINARY, Server, eventually, moonctl_binary, run
@@ -59,11 +60,10 @@ def test_the_records_of_a_member_that_was_replaced_under_its_name_are_a_gap(tmp_
         assert gap["member"] == dead.name and gap["lasting"] and gap["since"] < record["time"] < gap["until"]
         assert all(part in gap["message"] for part in (old_id, str(dead.data / "sinks"), "audit-log/webhook"))
 
-        done = ctl(leader, "audit", "--prefix=/lost", check=False)
-        assert done.returncode == 1 and "records of %s are missing from " % dead.name in done.stderr
-        assert "No record matches" not in done.stderr
-        assert "records of %s are missing" % dead.name in ctl(leader, "history", "/lost").stderr
-        assert json.loads(ctl(leader, "history", "/lost", "-w", "json").stdout)["gaps"] == [gap]
+        done = ctl(leader, "audit", "--prefix=/lost")
+        assert record["id"] in done.stdout and "rebuilt" in done.stdout and "records of %s are missing from " % dead.name in done.stderr
+        done = ctl(leader, "audit", "--prefix=/lost", "--rpc=range", check=False)
+        assert done.returncode == 1 and "are missing" in done.stderr and "No record matches" not in done.stderr
         # The gap says nothing about other times, or about the requests of other members.
         for outside in ("--since=" + now(), "--until=2020-01-01", "--id=%s/x" % leader.name):
             assert search(leader, outside)[1] == []
@@ -82,7 +82,7 @@ def member(tmp_path, binary, request):
 def test_files_that_were_rotated_away_are_a_gap(member):
     first = recorded_put(member, "/first")
     with member.client() as client:
-        eventually(lambda: client.put(b"/k") and search(member, "--prefix=/first")[0] == [], 30, 0)
+        eventually(lambda: client.put(b"/k") and "rebuilt" in search(member, "--prefix=/first")[0][0], 30, 0)
     gap, = search(member, "--prefix=/first")[1]
     assert first["time"] < gap["until"] and "rotated away" in gap["message"]
     # A search that finds something succeeds, and one that ends before the gap does not mention it.
@@ -94,7 +94,7 @@ def test_files_that_were_rotated_away_are_a_gap(member):
 def test_a_request_that_is_found_by_its_id_has_no_warning_about_older_files(member):
     first = recorded_put(member, "/first")
     with member.client() as client:
-        eventually(lambda: client.put(b"/k") and search(member, "--prefix=/first")[0] == [], 30, 0)
+        eventually(lambda: client.put(b"/k") and "rebuilt" in search(member, "--prefix=/first")[0][0], 30, 0)
     record = recorded_put(member, "/new")
     assert search(member, "--id", record["id"]) == ([record], [])
     assert search(member, "--id", first["id"])[1] != []
@@ -120,11 +120,6 @@ def test_an_emptied_directory_is_a_gap(member):
     later = recorded_put(member, "/later")
     gap, = search(member, "--prefix=/lost")[1]
     assert gap["since"] <= record["time"] < gap["until"] <= later["time"]
-
-
-def has_noted_its_first_record(member):
-    first = json.loads((member.data / "sinks/audit/audit.jsonl").read_text().splitlines()[0])["time"]
-    return any(first.encode() in path.read_bytes() for path in member.data.rglob("*") if path.is_file() and "sinks" not in path.parts)
 
 
 def test_the_records_from_before_a_restore_are_a_gap(member, tmp_path):

@@ -31,6 +31,7 @@ RECIPES = ["No accidental mass delete", "Only well-formed values", "Quota for ea
 TESTED_ELSEWHERE = {
     "Only the lock holder writes": ("test_requirements.py", "test_only_the_holder_of_a_lock_writes"),
     "Change feed with reasons": ("test_feeds.py", "test_every_member_has_the_whole_feed"),
+    "A pipeline for changes": ("test_authors.py", "test_a_pipeline_reaches_both_receivers_although_the_leader_is_killed"),
     "A webhook for every change": ("test_remote_sinks.py", "test_three_members_send_every_change_once"),
 }
 

@@ -54,7 +54,7 @@ def leader_of(cluster):
 
 def start_with(release, *members):
     for member in members:
-        member.program = release.moonraft
+        member.program, member.own_flags = release.moonraft, release.flags
         member.spawn()
     for member in members:
         await_service(member)

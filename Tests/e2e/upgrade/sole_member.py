@@ -42,7 +42,7 @@ class SoleMember(Server):
 
     def __init__(self, directory, release=TODAY, flags=(), name="m1"):
         directory.mkdir(parents=True, exist_ok=True)
-        super().__init__(directory, name, flags=["--data-dir", "data", *FLAGS, *SMALL_LOG, *flags], program=release.moonraft)
+        super().__init__(directory, name, flags=["--data-dir", "data", *FLAGS, *SMALL_LOG, *release.flags, *flags], program=release.moonraft)
         self.release = release
 
     @property

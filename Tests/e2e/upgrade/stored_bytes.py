@@ -24,10 +24,12 @@ NESTED = r"bucket meta: (records #1|termStarts #1|timers #1( #2( #7( #10)?)?)?)|
 CHECKSUM_BYTES = 4
 #: A compressed record begins with its codec, and the length and the checksum of its plain form. The rest depends on the library.
 LZ4, COMPRESSED_PREFIX_BYTES = 1, 9
+#: The first byte of a record with an author, and the reason of a write that a plugin has added.
+AUTHORED, BY_PLUGIN = 2, 4
 #: The words of the summary before the sums of the buckets.
 SUMMARY_HEAD_BYTES = 48
 #: The parts of a log entry, as in Command.swift.
-TAG, CALLER, PRECONDITIONS, ACTIVATION, WRITE_SET, TIME = (1 << bit for bit in range(6))
+TAG, CALLER, PRECONDITIONS, ACTIVATION, WRITE_SET, TIME, SIGNATURE = (1 << bit for bit in range(7))
 NAMED_RECORD = 38
 
 
@@ -74,6 +76,22 @@ def named_record_facts(record):
     yield from message_facts("record " + parts[1].decode(), parts.get(3, b""))
 
 
+def signature_facts(stream):
+    """The member and the user. The numbers between them differ from run to run."""
+    if stream.tell() == len(stream.getvalue()):
+        return None
+    member, _ = block(stream), [varint(stream) for _ in range(3)]
+    return member, stream.read()
+
+
+def without_author(record):
+    """What the author says, and the record without it and without the checksums that cover it."""
+    stream = io.BytesIO(record[1:-2 * CHECKSUM_BYTES])
+    author = io.BytesIO(block(stream))
+    reason = varint(author)
+    return repr((reason, reason == BY_PLUGIN and block(author), signature_facts(author))), stream.read()
+
+
 def database_facts(snapshot):
     content = snapshot.read_bytes()
     yield "snapshot", "ends with its SHA-256: %s" % (hashlib.sha256(content[:-32]).digest() == content[-32:])
@@ -81,6 +99,9 @@ def database_facts(snapshot):
         yield "bucket " + bucket, "exists"
         for key, value in pairs.items():
             place = "bucket %s: %s" % (bucket, key.hex() if bucket in ("key", "lease") else key.decode())
+            if bucket == "key" and value[0] == AUTHORED:
+                author, value = without_author(value)
+                yield place + " author", author
             if bucket == "key" and value[0] == LZ4:
                 value = value[:COMPRESSED_PREFIX_BYTES]
             elif key == b"moonraftSummary":
@@ -101,6 +122,8 @@ def command_facts(entry):
         yield place + " preconditions", repr(block(stream))
     if flags & WRITE_SET:
         yield from message_facts("write set", block(stream))
+    if flags & SIGNATURE:
+        yield place + " signature", repr(signature_facts(io.BytesIO(block(stream))))
     body = stream.read()
     yield from value_facts(place, body)
     if kind == NAMED_RECORD:

@@ -11,7 +11,7 @@ import shutil
 import pytest
 import stored_files
 from fixture_files import WITHOUT_CONTENT, fingerprints, unpack
-from releases import EARLIER_FORMATS, PRESENT_FORMAT
+from releases import EARLIER_FORMATS, MIGRATED_FORMAT
 from sole_member import SoleMember
 from wholeness import MIGRATED, MIGRATING, assert_whole
 
@@ -89,4 +89,4 @@ def test_a_migration_on_a_full_disk_changes_nothing_until_there_is_room(number, 
     volume.free()
     assert_whole(member.start(), number, answers["data"])
     assert member.terminate(60) == 0
-    assert stored_files.database_format(volume.path) == PRESENT_FORMAT
+    assert stored_files.database_format(volume.path) >= MIGRATED_FORMAT

@@ -10,7 +10,7 @@ from answers import EVERYTHING, ask, pair
 from content import MARK
 from fixture_files import RESTORED_FORMATS, fingerprints, unpack
 from recording import await_archived, fed_revisions
-from releases import COMMITS, PRESENT_FORMAT, TODAY, built
+from releases import COMMITS, MIGRATED_FORMAT, PRESENT_FORMAT, TODAY, built
 from sole_member import ARCHIVE, SMALL_LOG, SoleMember, logged_in, restore
 from wholeness import MIGRATED, MIGRATING, assert_answers, assert_whole
 
@@ -47,8 +47,8 @@ def test_a_data_directory_opens(number, answers, tmp_path):
         eventually(lambda: answers["data"]["revision"] in fed_revisions(webhook), 60)
         assert min(fed_revisions(webhook)) == answers["snapshot"]["revision"] + 1, "the feed continues where it stood"
         assert member.terminate(60) == 0
-    assert [line in member.log_text() for line in (MIGRATING, MIGRATED)] == [number < PRESENT_FORMAT] * 2
-    assert stored_files.database_format(member.data) == PRESENT_FORMAT
+    assert [line in member.log_text() for line in (MIGRATING, MIGRATED)] == [number < MIGRATED_FORMAT] * 2
+    assert stored_files.database_format(member.data) in (MIGRATED_FORMAT, PRESENT_FORMAT)
 
     assert lines_in(audit)[:len(old_records)] == old_records
     moonraft("audit", "verify", audit / "audit.jsonl")

@@ -7,7 +7,7 @@ from answers import ask
 from busy_cluster import assert_members_agree, cluster_of, leader_of, programs_of, start_with, under_load
 from content import enable_users, write_round
 from recording import await_archived
-from releases import TODAY
+from releases import HELD, TODAY
 from sole_member import SoleMember, moonctl, restore
 
 from clusters import hand_over
@@ -32,7 +32,7 @@ def test_a_cluster_goes_up_and_back_and_up_again(tmp_path):
         enable_users(cluster.start().wait_leader())
         write_round(old, members[0], next(rounds), awaits_compaction=True)
         with under_load(cluster) as load:
-            for release in (TODAY, old, TODAY):
+            for release in (HELD, old, HELD):
                 for member in members:
                     assert member.terminate(60) == 0, member.tail()
                     start_with(release, member)

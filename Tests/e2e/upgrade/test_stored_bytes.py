@@ -10,7 +10,7 @@ from dataclasses import replace
 import pytest
 from fixture_files import unpack
 from recording import record
-from releases import PRESENT_FORMAT, TODAY
+from releases import HELD, MIGRATED_FORMAT, PRESENT_FORMAT, TODAY
 from stored_bytes import describe
 
 from harness import run
@@ -20,6 +20,7 @@ pytestmark = pytest.mark.moonraft
 #: What has been added within the present format. The release that wrote the fixture ignores or preserves each.
 ADDITIONS = [
     r"record user-origins.*",
+    r"file data/sinks/\.audit-position",
     r"file archive/moonraft-address-N-N\.txt",
 ]
 #: What only some runs store.
@@ -59,10 +60,11 @@ def test_version_names_the_formats_and_the_newest_one_has_a_fixture():
     assert re.search(r"^data directory .*database [^,\n]*\b%d\b" % PRESENT_FORMAT, said, re.MULTILINE)
 
 
-def test_this_release_stores_what_the_fixture_of_its_format_has(tmp_path):
+@pytest.mark.parametrize("number", [MIGRATED_FORMAT, PRESENT_FORMAT], ids="format-{}".format)
+def test_this_release_stores_what_the_fixture_of_its_format_has(number, tmp_path):
     fixture, today = tmp_path / "fixture", tmp_path / "today"
-    unpack("format-%d" % PRESENT_FORMAT, fixture)
+    unpack("format-%d" % number, fixture)
     shutil.copytree(TODAY.plugins / "change-feed", fixture / "packages/change-feed")
-    record([replace(TODAY, plugins=fixture / "packages")], today)
+    record([replace(TODAY if number == PRESENT_FORMAT else HELD, plugins=fixture / "packages")], today)
     found = list(differences(describe(fixture), describe(today)))
-    assert not found, ADVICE % (PRESENT_FORMAT, "\n".join(found))
+    assert not found, ADVICE % (number, "\n".join(found))

@@ -131,7 +131,7 @@ package struct InstalledSnapshot: Sendable {
 /// A command to be appended to the log.
 package struct Proposal: Sendable {
     /// An encoded `Command`.
-    package let entry: [UInt8]
+    package var entry: [UInt8]
     /// Nil when no client waits, as for the core's own commands.
     package let waiter: (any ResponseWaiter<AppliedProposal>)?
 

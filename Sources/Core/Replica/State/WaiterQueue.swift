@@ -3,6 +3,7 @@
 import DequeModule
 import MoonraftBase
 import MoonraftRaftCore
+import MoonraftStateMachine
 
 /// A command and its time of arrival.
 package struct QueuedProposal: Sendable {
@@ -75,5 +76,17 @@ package struct WaiterQueue {
     package mutating func removeAll(_ body: (Slot) -> Void) {
         slots.forEach(body)
         self = WaiterQueue()
+    }
+}
+
+extension [QueuedProposal] {
+    /// A member of release 0.8 could not apply a signed entry.
+    func keepingSignatures(if isAllowed: Bool) -> Self {
+        if isAllowed { return self }
+        return map { queued in
+            var unsigned = queued
+            unsigned.proposal.entry = Command.unsigned(queued.proposal.entry)
+            return unsigned
+        }
     }
 }

@@ -109,6 +109,21 @@ package struct RevisionTimes: Equatable, Sendable {
         rows.last { $0.revision < revision }.map { $0.first...$0.last }
     }
 
+    /// A time at the start of the seconds of a revision, later for each revision, so that it also sorts them. Nil if the revision
+    /// is older than the table.
+    package func microseconds(of revision: Int64) -> Int64? {
+        rows.last { $0.revision < revision }.map { $0.first * 1_000_000 + (revision - $0.revision) }
+    }
+
+    /// The revisions that may have been written from one second on, and before another. Among them are others, if a clock has
+    /// gone back.
+    package func revisions(since: Int64, until: Int64) -> Range<Int64> {
+        guard let oldest = rows.first else { return 0..<Int64.max }
+        let first = since <= oldest.first ? 0 : rows.first { $0.last >= since }.map { $0.revision + 1 } ?? .max
+        let next = rows.lastIndex { $0.first < until }.map { $0 + 1 } ?? 0
+        return first..<max(first, next < rows.count ? rows[next].revision + 1 : .max)
+    }
+
     /// When a revision was written: after the first time, which is unknown if it is older than the table, and not after the second.
     ///
     /// - Parameter covered: the store's revision when this copy of the table was made.

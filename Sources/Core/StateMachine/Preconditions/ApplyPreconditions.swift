@@ -42,7 +42,7 @@ extension StateMachine {
         if plan == nil, preconditions.contains(where: \.needsPlan) { plan = try WritePlan(self, kind, body) }
         let forecast = preconditions.contains(where: \.needsForecast) ? plan?.forecast() : nil
         store.begin(reader: reader)
-        defer { store.commit(reason: .client) }
+        defer { store.commit() }
         var unmet: [Int] = []
         for (index, precondition) in preconditions.enumerated() {
             if let position = precondition.operation, plan?.runs(position) != true { continue }

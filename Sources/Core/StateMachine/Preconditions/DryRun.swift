@@ -56,7 +56,7 @@ extension StateMachine {
         guard fitsQuota(cost: cost) else { throw .noSpace }
 
         store.begin(reader: reader)
-        defer { store.commit(reason: .client) }
+        defer { store.commit() }
         if let txn { _ = try checkedPath(txn) }
         if let put { try checkPut(put) }
     }

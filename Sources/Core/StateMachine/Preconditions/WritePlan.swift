@@ -32,7 +32,7 @@ struct WritePlan {
             var branches: [Bool] = []
             machine.store.begin(reader: machine.reader)
             machine.evaluate(request, &branches)
-            machine.store.commit(reason: .client)
+            machine.store.commit()
             succeeds = branches[0]
             var rest = branches[...]
             add(request, &rest, at: "")

@@ -21,7 +21,8 @@ extension StateMachine {
             return result
         }
 
-        openWriteSet = OpenWriteSet(writes: plan.added.withoutOverwritten, leases: writeSet.leases, now: now)
+        openWriteSet = OpenWriteSet(
+            writes: plan.added.withoutOverwritten, leases: writeSet.leases, now: now, signature: command.signature)
         defer { openWriteSet = nil }
         try check(writeSet.leases, plan.added, command, requester)
         var result = try applyIfPreconditionsHold(command, plan, requester, now)
@@ -65,7 +66,7 @@ extension StateMachine {
 
     private func firstStale(_ reads: [TrackedRead]) -> StaleRead? {
         store.begin(reader: reader)
-        defer { store.commit(reason: .client) }
+        defer { store.commit() }
         for (position, read) in reads.enumerated() {
             var changed: [UInt8]?
             let isValid = read.key.withUnsafeBytes { key in
@@ -141,16 +142,16 @@ extension StateMachine {
     }
 
     /// Ends the transaction of a command that has succeeded, after the writes that plugins have added to it.
-    @inline(__always) func commitWrites(reason: EventReason) -> EventBatch? {
-        guard let writes = openWriteSet?.writes else { return store.commit(reason: reason) }
-        return commit(adding: writes, reason: reason)
+    @inline(__always) func commitWrites() -> EventBatch? {
+        guard let openWriteSet else { return store.commit() }
+        return commit(adding: openWriteSet)
     }
 
-    private func commit(adding writes: [AddedWrite], reason: EventReason) -> EventBatch? {
-        var authors: [EventAuthor] = []
-        for write in writes {
-            if authors.last?.name != write.author {
-                authors.append(EventAuthor(name: write.author, firstEvent: store.transactionChanges))
+    private func commit(adding open: OpenWriteSet) -> EventBatch? {
+        var plugin: String?
+        for write in open.writes {
+            if exchange(&plugin, with: write.author) != write.author {
+                attribute(to: Author.stored(.plugin, plugin: write.author, signature: open.signature))
             }
             write.key.withUnsafeBytes { key in
                 guard let value = write.value else {
@@ -162,11 +163,11 @@ extension StateMachine {
                 value.withUnsafeBytes { put(key, $0, lease: write.lease) }
             }
         }
-        return store.commit(reason: reason, authors: authors)
+        return store.commit()
     }
 }
 
 extension Command.Kind {
     /// Whether plugins can add writes to such a command.
-    fileprivate var writesKeys: Bool { self == .put || self == .deleteRange || self == .txn || self == .leaseRevoke }
+    package var writesKeys: Bool { self == .put || self == .deleteRange || self == .txn || self == .leaseRevoke }
 }

@@ -52,7 +52,7 @@ package struct Derivation: Equatable, Sendable {
     func hasForeignPut(in batch: EventBatch) -> Bool {
         batch.events.indices.contains { position in
             let event = batch.events[position]
-            return !event.isDelete && batch.with(event.key) { derives($0) } && batch.author(of: position) != plugin
+            return !event.isDelete && batch.with(event.key) { derives($0) } && batch.plugin(of: position) != plugin
         }
     }
 
@@ -62,7 +62,7 @@ package struct Derivation: Equatable, Sendable {
         if isSeen, batch.reason == .leaseExpired || batch.reason == .leaseRevoked { return false }
         return batch.events.indices.contains { position in
             batch.with(batch.events[position].key) { key in
-                if derives(key) { return !isSeen || batch.author(of: position) != plugin }
+                if derives(key) { return !isSeen || batch.plugin(of: position) != plugin }
                 return !isSeen && sources.contains { key.starts(with: $0) }
             }
         }

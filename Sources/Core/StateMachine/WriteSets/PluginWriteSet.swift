@@ -94,6 +94,8 @@ struct OpenWriteSet {
     let writes: [AddedWrite]
     let leases: [SharedLease]
     let now: LeaseTime
+    /// That of the command, whose entry outlives this.
+    var signature = UnsafeRawBufferPointer(start: nil, count: 0)
 }
 
 /// A put or a delete that a plugin adds to a command.

@@ -20,8 +20,10 @@ package struct BackendSizes: Equatable, Sendable {
 /// the last commit before its `renew`, and the pages of that state cannot be reused until `reset`. Callers must
 /// therefore limit the time between `renew` and `reset`, or use a ``LongRead``.
 package final class Backend: Sendable {
-    /// The format version of the buckets' contents, stored in `meta` under `formatKey`.
+    /// The format version of a new or migrated file, stored in `meta` under `formatKey`.
     package static let formatVersion = BackendFormat.version
+    /// The formats that need no migration.
+    package static let formatVersions = BackendFormat.readable
     /// The value is the version as a big-endian u32.
     package static let formatKey = BackendFormat.key
 

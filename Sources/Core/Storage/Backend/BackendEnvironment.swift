@@ -25,6 +25,8 @@ final class BackendEnvironment: @unchecked Sendable {
     private(set) var handles: [MDB_dbi] = []
     /// `BackendSummary.hasCompressedRecords`. It is set before the commit of the first such record.
     let hasCompressedRecords = Atomic(false)
+    /// The same for the format that has authors.
+    let hasAuthors = Atomic(false)
     /// `storage.compression`
     let wantsCompression: Bool
     /// For the write transaction, of which there is one at a time.
@@ -125,6 +127,7 @@ final class BackendEnvironment: @unchecked Sendable {
             switch stored {
             case .current(let found):
                 hasCompressedRecords.store(found.hasCompressedRecords, ordering: .releasing)
+                hasAuthors.store(found.hasAuthors, ordering: .releasing)
                 summary.withLock { $0 = found }
             case .damaged: throw .corrupt(path: path, detail: BackendFormat.damage)
             case .unsupported(let found):
@@ -156,7 +159,7 @@ final class BackendEnvironment: @unchecked Sendable {
         try write(summary, transaction)
         try Array(BackendFormat.key.utf8).withUnsafeBufferPointer { key throws(BackendError) in
             try reserve(transaction, .meta, UnsafeRawBufferPointer(key), byteCount: 4)
-                .storeBytes(of: BackendFormat.version.bigEndian, as: UInt32.self)
+                .storeBytes(of: summary.format.bigEndian, as: UInt32.self)
         }
     }
 }
@@ -251,7 +254,8 @@ extension BackendEnvironment {
             let key = UnsafeRawBufferPointer(key)
             let stored = try reserve(
                 transaction, .meta, key, byteCount: value.count + RecordChecksum.trailerBytes(.meta))
-            value.withUnsafeBytes { RecordChecksum.write($0, .meta, seed: RecordChecksum.seed(.meta, key), to: stored) }
+            stored.copyBytes(from: value)
+            RecordChecksum.seal(stored, .meta, seed: RecordChecksum.seed(.meta, key))
         }
     }
 
@@ -279,7 +283,12 @@ extension BackendEnvironment {
         return value
     }
 
-    /// A verified value as its writer gave it. It is valid until `codec` is used again.
+    /// Takes the author off a verified value.
+    @inline(__always) func parts(_ value: UnsafeRawBufferPointer, _ bucket: BackendBucket) -> AuthoredRecord {
+        bucket == .key && hasAuthors.load(ordering: .acquiring) ? AuthoredRecord(value) : AuthoredRecord(record: value)
+    }
+
+    /// Such a value as its writer gave it. It is valid until `codec` is used again.
     @inline(__always) func plain(
         _ value: UnsafeRawBufferPointer, _ bucket: BackendBucket, _ key: UnsafeRawBufferPointer, _ codec: RecordCodec
     ) throws(BackendError) -> UnsafeRawBufferPointer {

@@ -128,7 +128,7 @@ package struct BackendFile {
         let summary = try summary()
         let names = BackendBucket.allCases.map { Array($0.name.utf8) }
         var found = BackendSummary()
-        let codec = summary.hasCompressedRecords ? RecordCodec() : nil
+        let codec = summary.hasCompressedRecords || summary.hasAuthors ? RecordCodec() : nil
         try walkStored(BackendBucket.allCases) { bucket, key, stored throws(BackendFileError) in
             if bucket == .meta, key.elementsEqual(BackendSummary.key) { return }
             var value = found.count(bucket, key, stored)
@@ -159,8 +159,7 @@ package struct BackendFile {
     /// - Throws: if the file has none, or if it contradicts a summary of the present format.
     package func formatVersion() throws(BackendFileError) -> UInt32 {
         if case .unsupported(let found?) = try format() { return found }
-        _ = try summary()
-        return BackendFormat.version
+        return try summary().format
     }
 
     /// - Throws: also for the format of another release.

@@ -34,6 +34,8 @@ package final class BackendReader: @unchecked Sendable {
     private let codec = RecordCodec()
     /// The record that a scan is passing to its body without its value.
     private var withheld: CompressedRecord?
+    /// The author of the value that was read last; empty if it has none.
+    package private(set) var author = AuthoredRecord.noAuthor
     private(set) lazy var residentPages = ResidentPages()
     /// A scan reads ahead once it has passed this many records.
     private static let recordsBeforeReadahead = 16
@@ -149,7 +151,9 @@ package final class BackendReader: @unchecked Sendable {
         guard environment.isInsideItsPages(stored) else { throw environment.damage(bucket, key) }
         // The lines of a short value are loaded together, instead of one after the other while it is verified.
         moonraft_prefetch(stored.baseAddress, min(stored.count, 2_048))
-        return try environment.plain(environment.verified(stored, bucket, key), bucket, key, codec)
+        let parts = environment.parts(try environment.verified(stored, bucket, key), bucket)
+        author = parts.author
+        return try environment.plain(parts.record, bucket, key, codec)
     }
 
     /// Calls `body` with keys and values in key order, starting at `start`, until it returns false or the bucket
@@ -185,6 +189,7 @@ package final class BackendReader: @unchecked Sendable {
         let hasEnded = try environment.scanStored(transaction, bucket, from: start) {
             key, stored throws(BackendError) in
             if BackendSummary.describesFile(bucket, key) {
+                author = AuthoredRecord.noAuthor
                 return key.elementsEqual(BackendSummary.key) || body(key, stored)
             }
             readAhead(from: key)
@@ -194,7 +199,10 @@ package final class BackendReader: @unchecked Sendable {
                 throw .damagedRecord(path: environment.path, missing)
             }
             found.add(BucketTally.weight(bucket, seed: seed, stored: stored))
-            if let value = RecordChecksum.verified(stored, bucket, seed: seed) {
+            if let verified = RecordChecksum.verified(stored, bucket, seed: seed) {
+                let parts = environment.parts(verified, bucket)
+                let value = parts.record
+                author = parts.author
                 guard decompresses else { return body(key, value) }
                 if bucket == .key, let record = CompressedRecord(value), !isWanted(record.fields.key) {
                     withheld = record
@@ -207,6 +215,7 @@ package final class BackendReader: @unchecked Sendable {
                 throw environment.damage(bucket, key)
             }
             salvaged(revision)
+            author = AuthoredRecord.noAuthor
             return record.withUnsafeBytes { body(key, $0) }
         }
         guard hasEnded else { return }

@@ -98,7 +98,7 @@ package final class BackendRebuild: @unchecked Sendable {
             ) {
                 key, value in
                 do throws(BackendError) {
-                    try transaction.put(bucket, key: key, value: value, append: bucket != .meta)
+                    try transaction.put(bucket, key: key, value: value, author: reader.author, append: bucket != .meta)
                 } catch {
                     failure = error
                     return false

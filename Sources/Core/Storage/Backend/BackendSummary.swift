@@ -46,6 +46,7 @@ package struct BackendSummary: Equatable, Sendable {
     private static let formatKey = Array(BackendFormat.key.utf8)
     private static let headWords = 6
 
+    var format = BackendFormat.version
     /// Whether a compressed record was ever written to the file.
     var hasCompressedRecords = false
     /// Records that were deleted from bucket `key` since the file was created.
@@ -57,6 +58,8 @@ package struct BackendSummary: Equatable, Sendable {
     private var tallies = [BucketTally](repeating: BucketTally(), count: BackendBucket.allCases.count)
 
     package init() {}
+
+    var hasAuthors: Bool { format == BackendFormat.withAuthors }
 
     subscript(bucket: BackendBucket) -> BucketTally {
         get { tallies[bucket.rawValue] }
@@ -103,7 +106,7 @@ package struct BackendSummary: Equatable, Sendable {
     var encoded: [UInt8] {
         let head = [completeAfter, newest.main, newest.sub, hasCompressedRecords ? 1 : 0].map(UInt64.init(bitPattern:))
         let words =
-            [UInt64(BackendFormat.version), deletedRecords] + head + tallies.flatMap { [$0.count, $0.sum] }
+            [UInt64(format), deletedRecords] + head + tallies.flatMap { [$0.count, $0.sum] }
         return words.map(\.littleEndian).withUnsafeBytes { [UInt8]($0) }
     }
 
@@ -123,7 +126,8 @@ package struct BackendSummary: Equatable, Sendable {
         func word(_ position: Int) -> UInt64 {
             value.loadUnaligned(fromByteOffset: 8 * position, as: UInt64.self).littleEndian
         }
-        guard word(0) == BackendFormat.version else { return nil }
+        guard let format = UInt32(exactly: word(0)), BackendFormat.readable.contains(format) else { return nil }
+        self.format = format
         deletedRecords = word(1)
         completeAfter = Int64(bitPattern: word(2))
         newest = RevisionKey(main: Int64(bitPattern: word(3)), sub: Int64(bitPattern: word(4)))
@@ -138,7 +142,11 @@ package struct BackendSummary: Equatable, Sendable {
 /// The format of a file, according to the two records that describe it.
 enum BackendFormat {
     static let key = "moonraftFormat"
+    /// The format of a new file, which release 0.8 can read too.
     static let version: UInt32 = 5
+    /// The same, but records may have authors. Only a cluster at feature level 0.9 writes these.
+    static let withAuthors: UInt32 = 6
+    static let readable = version...withAuthors
 
     case current(BackendSummary)
     /// The two records contradict each other.
@@ -149,8 +157,8 @@ enum BackendFormat {
     init(version: UnsafeRawBufferPointer?, summary stored: UnsafeRawBufferPointer?) {
         let version = version.flatMap { $0.count == 4 ? $0.loadUnaligned(as: UInt32.self).bigEndian : nil }
         switch (version, stored.flatMap(BackendSummary.init(stored:))) {
-        case (Self.version, let summary?): self = .current(summary)
-        case (Self.version, nil), (_, .some): self = .damaged
+        case (let version, let summary?) where version == summary.format: self = .current(summary)
+        case (Self.readable?, nil), (_, .some): self = .damaged
         default: self = .unsupported(version)
         }
     }

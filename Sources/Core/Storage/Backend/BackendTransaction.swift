@@ -56,32 +56,41 @@ package final class BackendTransaction {
     /// pages completely. Without it an existing value is replaced. The records that describe the file itself, such as
     /// its format version, are not changed.
     ///
+    /// - Parameter author: of a record. The first one gives the file the format that has authors.
     /// - Throws: `.outOfOrder`, `.keySize`, `.mapFull`, `.transactionFull`. The body must then throw too, so that
     ///   the transaction is dropped.
     package func put(
         _ bucket: BackendBucket, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer,
-        append: Bool = false
+        author: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: nil, count: 0), append: Bool = false
     ) throws(BackendError) {
-        guard bucket == .key, compresses else { return try store(bucket, key, value, append: append) }
+        if !author.isEmpty, !summary.hasAuthors {
+            environment.hasAuthors.store(true, ordering: .releasing)
+            summary.format = BackendFormat.withAuthors
+            try writeFormat()
+        }
+        guard bucket == .key, compresses else {
+            return try store(bucket, key, AuthoredRecord(author: author, record: value), append: append)
+        }
         // A rebuild passes on records that are compressed already.
         let stored = environment.writersCodec.compress(value) ?? value
         if !summary.hasCompressedRecords, CompressedRecord(stored) != nil {
             summary.hasCompressedRecords = true
             environment.hasCompressedRecords.store(true, ordering: .releasing)
         }
-        try store(bucket, key, stored, append: append)
+        try store(bucket, key, AuthoredRecord(author: author, record: stored), append: append)
     }
 
     private func store(
-        _ bucket: BackendBucket, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, append: Bool
+        _ bucket: BackendBucket, _ key: UnsafeRawBufferPointer, _ value: AuthoredRecord, append: Bool
     ) throws(BackendError) {
         try check(key)
         if BackendSummary.describesFile(bucket, key) { return }
         let seed = RecordChecksum.seed(bucket, key)
         if !append { try uncount(bucket, key, seed) }
         let stored = try environment.reserve(
-            pointer, bucket, key, byteCount: value.count + RecordChecksum.trailerBytes(bucket), append: append)
-        RecordChecksum.write(value, bucket, seed: seed, to: stored)
+            pointer, bucket, key, byteCount: value.storedBytes + RecordChecksum.trailerBytes(bucket), append: append)
+        value.write(to: stored)
+        RecordChecksum.seal(stored, bucket, seed: seed)
         environment.cache.noteWritten(bytes: stored.count)
         summary[bucket].add(BucketTally.weight(bucket, seed: seed, stored: UnsafeRawBufferPointer(stored)))
         if bucket == .key, let revision = RevisionKey(key) { summary.wrote(revision) }
@@ -123,7 +132,8 @@ package final class BackendTransaction {
         _ bucket: BackendBucket, key: UnsafeRawBufferPointer
     ) throws(BackendError) -> UnsafeRawBufferPointer? {
         try environment.stored(pointer, bucket, key).map { stored throws(BackendError) in
-            try environment.plain(environment.verified(stored, bucket, key), bucket, key, environment.writersCodec)
+            let record = environment.parts(try environment.verified(stored, bucket, key), bucket).record
+            return try environment.plain(record, bucket, key, environment.writersCodec)
         }
     }
 

@@ -13,7 +13,7 @@ import MoonraftKVCodec
 
 /// Adds and verifies the trailer of a value.
 enum RecordChecksum {
-    /// `salvage` looks for a flipped bit in this many bytes at the start of a record, where its key is.
+    /// `salvage` looks for a flipped bit in this many bytes at the start of a record, where its author and its key are.
     private static let maxSalvagedHeadBytes = 1_024
     /// The same at its end, where the lease and the identity are.
     private static let salvagedTailBytes = 20
@@ -25,12 +25,10 @@ enum RecordChecksum {
         moonraft_crc32c(UInt32(truncatingIfNeeded: bucket.rawValue), key.baseAddress, key.count)
     }
 
-    /// Writes `value` and its trailer to `stored`, which has room for exactly these.
-    static func write(
-        _ value: UnsafeRawBufferPointer, _ bucket: BackendBucket, seed: UInt32, to stored: UnsafeMutableRawBufferPointer
-    ) {
-        stored.copyMemory(from: value)
+    /// Writes the trailer at the end of `stored`, whose other bytes are the value.
+    static func seal(_ stored: UnsafeMutableRawBufferPointer, _ bucket: BackendBucket, seed: UInt32) {
         if bucket == .key {
+            let value = UnsafeRawBufferPointer(rebasing: stored.dropLast(trailerBytes(.key)))
             stored.storeBytes(of: identity(value, seed).littleEndian, toByteOffset: value.count, as: UInt32.self)
         }
         let checksum = moonraft_crc32c(seed, stored.baseAddress, stored.count - 4)
@@ -61,12 +59,15 @@ enum RecordChecksum {
         guard count >= 0 else { return nil }
         var bytes = [UInt8](stored)
         func plain() -> [UInt8] {
-            bytes[..<count].withUnsafeBytes { CompressedRecord($0)?.placeholder ?? Array($0) }
+            bytes[..<count].withUnsafeBytes {
+                let record = AuthoredRecord($0).record
+                return CompressedRecord(record)?.placeholder ?? Array(record)
+            }
         }
         func hasIdentity() -> Bool {
             bytes.withUnsafeBytes { bytes in
                 let record = UnsafeRawBufferPointer(rebasing: bytes[..<count])
-                return (try? KeyValueView(CompressedRecord.message(in: record))) != nil
+                return fields(of: record) != nil
                     && identity(record, seed)
                         == bytes.loadUnaligned(fromByteOffset: count, as: UInt32.self).littleEndian
             }
@@ -83,10 +84,12 @@ enum RecordChecksum {
         return nil
     }
 
+    private static func fields(of record: UnsafeRawBufferPointer) -> KeyValueView? {
+        try? KeyValueView(CompressedRecord.message(in: AuthoredRecord(record).record))
+    }
+
     private static func identity(_ record: UnsafeRawBufferPointer, _ seed: UInt32) -> UInt32 {
-        guard let start = record.baseAddress,
-            let value = (try? KeyValueView(CompressedRecord.message(in: record)))?.value,
-            let valueStart = value.baseAddress
+        guard let start = record.baseAddress, let value = fields(of: record)?.value, let valueStart = value.baseAddress
         else { return moonraft_crc32c(seed, record.baseAddress, record.count) }
         let head = moonraft_crc32c(seed, start, valueStart - start)
         let end = valueStart + value.count

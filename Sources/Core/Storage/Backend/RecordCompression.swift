@@ -95,14 +95,15 @@ package final class RecordCodec {
         return stored
     }
 
-    /// The plain form of a plain or compressed record; nil if it is malformed.
+    /// The plain form of a stored record, without its author; nil if it is malformed.
     @inline(__always) package func plain(_ stored: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
-        CompressedRecord.isCompressed(stored) ? CompressedRecord(stored).flatMap(decompress) : stored
+        let record = AuthoredRecord(stored).record
+        return CompressedRecord.isCompressed(record) ? CompressedRecord(record).flatMap(decompress) : record
     }
 
     /// True for a plain record.
     func matchesPlainChecksum(_ stored: UnsafeRawBufferPointer) -> Bool {
-        guard let record = CompressedRecord(stored) else { return true }
+        guard let record = CompressedRecord(AuthoredRecord(stored).record) else { return true }
         return decompress(record) != nil
     }
 

@@ -196,10 +196,12 @@ extension Admission {
     }
 
     private func recordDecision() -> Decision {
-        guard let evaluation else { return .allow }
+        request.identity = evaluation.map { .known($0.identity) } ?? client?.identity
+        guard let evaluation, let number = path.gate?.outbox.nextRequestNumber() else { return .allow }
+        request.number = number
         if !state.warnings.isEmpty { request.context.observer.warn(call, state.warnings) }
         evaluation.noteTimes(on: call)
-        request.trail = evaluation.record(state.rejection, traceID: call.trace?.id)
+        request.trail = evaluation.record(state.rejection, number: number, traceID: call.trace?.id)
         request.changes = evaluation.outcome?.changes
         return evaluation.outcome?.requiredRecord == nil ? .allow : .wait(for: .auditRecord)
     }

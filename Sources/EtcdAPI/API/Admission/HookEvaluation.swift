@@ -325,7 +325,7 @@ final class HookEvaluation {
     /// Creates the audit record of the decision, and completes ``outcome``.
     ///
     /// - Returns: the trail for the request's result; nil if no plugin needs one.
-    func record(_ rejection: RPCStatus?, traceID: String?) -> AuditTrail? {
+    func record(_ rejection: RPCStatus?, number: UInt64, traceID: String?) -> AuditTrail? {
         let outcome = Outcome()
         if rejection == nil { outcome.preconditions = state.preconditions }
         if case .drafted(let draft) = phase { outcome.draft = draft }
@@ -337,7 +337,8 @@ final class HookEvaluation {
             outcome.changes = PluginChanges(to: audited, of: identity, outcome.preconditions, outcome.writeSet)
         }
         let decided = PolicyGate.Decided(
-            request: calledMethod == .dryRun ? audited.asDryRun : audited, identity: identity, records: state.records,
+            number: number, request: calledMethod == .dryRun ? audited.asDryRun : audited, identity: identity,
+            records: state.records,
             rejection: rejection, hasChanges: outcome.changes != nil, statistics: statistics, startedAt: startedAt,
             traceID: traceID)
         let (required, trail) = gate.record(decided)

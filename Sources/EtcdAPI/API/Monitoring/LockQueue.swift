@@ -41,7 +41,7 @@ package struct LockQueue {
                 guard let convention = Convention(key, leaseSuffix: suffix),
                     let metadata = key.withUnsafeBytes(store.metadata(of:)), metadata.lease == lease.id
                 else { continue }
-                let version = key.withUnsafeBytes { store.versions(of: $0, before: .max, limit: 1) }.first
+                let version = key.withUnsafeBytes(store.newestVersion)
                 let isElection = convention == .queue ? (version?.valueLength ?? 0) > 0 : convention == .leaderKey
                 queues[convention == .queue ? Array(key.dropLast(suffix.count)) : key, default: []].append(
                     Candidate(lease: lease, createRevision: metadata.createRevision, isElection: isElection))

@@ -1,4 +1,5 @@
 import MoonraftBase
+import MoonraftMVCC
 import MoonraftPluginHost
 import MoonraftPluginRuntime
 import MoonraftRPC
@@ -23,6 +24,7 @@ final class AuditOutbox {
     private var requestNumber: UInt64 = 0
     /// The prefix of this loop's request ids.
     private let idPrefix: String
+    private let signer: Signer
 
     /// The prefix of request ids in output for people: `MEMBER/`, or empty.
     let memberPrefix: String
@@ -37,6 +39,8 @@ final class AuditOutbox {
         self.loop = loop
         waiters = AuditWaiters(thread, loop)
         idPrefix = "\(startID)-\(loop.index)."
+        signer = Signer(
+            member: String(memberPrefix.dropLast()), start: UInt64(startID, radix: 36) ?? 0, loop: loop.index)
         loop.turnEnded = { [unowned self] in
             flush()
             endGroup()
@@ -83,10 +87,17 @@ final class AuditOutbox {
 
     private func endGroup() { if exchange(&grouped, with: 0) > 0 { thread.hurry() } }
 
-    /// Returns a new request id: `START-LOOP.NUMBER`, with the number in base 36.
-    func nextRequestID() -> String {
+    func nextRequestNumber() -> UInt64 {
         requestNumber &+= 1
-        return idPrefix + String(requestNumber, radix: 36)
+        return requestNumber
+    }
+
+    /// `START-LOOP.NUMBER`, with the number in base 36.
+    func requestID(_ number: UInt64) -> String { idPrefix + String(number, radix: 36) }
+
+    /// What the changes of a request keep of it. Their author has the same id as its audit record.
+    func signature(request number: UInt64?, user: String) -> [UInt8] {
+        signer.signature(request: number ?? nextRequestNumber(), user: user)
     }
 
     private func flushSoon() {

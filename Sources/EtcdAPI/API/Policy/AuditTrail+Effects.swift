@@ -36,7 +36,7 @@ extension AuditTrail {
     private func revoked(_ batch: EventBatch?) {
         var keys: [[UInt8]] = []
         if let batch {
-            for (position, event) in batch.events.enumerated() where batch.author(of: position) == nil {
+            for (position, event) in batch.events.enumerated() where batch.plugin(of: position) == nil {
                 keys.append(Array(batch.bytes[event.key]))
             }
         }

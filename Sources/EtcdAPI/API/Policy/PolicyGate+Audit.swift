@@ -8,6 +8,7 @@ import MoonraftThreads
 extension PolicyGate {
     /// A request after its hooks.
     struct Decided {
+        let number: UInt64
         let request: PluginRequest
         let identity: PluginIdentity
         let records: [DecisionRecord]
@@ -45,7 +46,7 @@ extension PolicyGate {
         guard isRecorded || needsTrail else { return (nil, nil) }
 
         let now = Instant.now
-        var record = newRecord(request, identity, traceID: decided.traceID)
+        var record = newRecord(request, identity, number: decided.number, traceID: decided.traceID)
         record.decisions = decided.records
         if hasFailed { engine.failures.note(record, id: outbox.memberPrefix + record.id) }
         if let startedAt = decided.startedAt { record.hooksMicroseconds = (now - startedAt).wholeMicroseconds }
@@ -76,11 +77,13 @@ extension PolicyGate {
         return (nil, trail)
     }
 
-    private func newRecord(_ request: PluginRequest, _ identity: PluginIdentity, traceID: String?) -> AuditRecord {
+    private func newRecord(_ request: PluginRequest, _ identity: PluginIdentity, number: UInt64, traceID: String?)
+        -> AuditRecord
+    {
         var request = request
         plugins.set.markSecrets(in: &request)
         var record = AuditRecord(
-            stage: .decided, id: outbox.nextRequestID(), microseconds: 0, clusterID: context.node.clusterID,
+            stage: .decided, id: outbox.requestID(number), microseconds: 0, clusterID: context.node.clusterID,
             memberID: context.node.memberID, request: request, identity: identity)
         if let traceID { record.traceID = traceID }
         return record
@@ -118,7 +121,7 @@ extension PolicyGate {
         let identity = known ?? auditedIdentity(call, method, user, asksPlugins: asksPlugins)
         let isWanted = plugins.set.auditNeeds(request, identity) != (.none, .none)
         guard isWanted || isNeeded else { return nil }
-        var record = newRecord(request, identity, traceID: call.trace?.id)
+        var record = newRecord(request, identity, number: outbox.nextRequestNumber(), traceID: call.trace?.id)
         record.isAllowed = isAllowed
         record.ignoresStages = true
         var fate = isUnauthenticated(identity) ? AuditTrail.Disposition.limitedIfRejected : .written

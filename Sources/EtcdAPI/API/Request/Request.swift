@@ -25,6 +25,10 @@ package struct Request {
     var hasReadIndex = false
     /// The user who makes the request. Nil while authentication is off.
     package var user: SignedInUser?
+    /// The caller as hooks see it, if admission has needed that.
+    var identity: CallerIdentity?
+    /// The last part of its id, if hooks have evaluated it.
+    var number: UInt64?
     /// The activation of the cluster's plugins that evaluate the request. A later one means that it must be evaluated
     /// again.
     var activation: UInt64

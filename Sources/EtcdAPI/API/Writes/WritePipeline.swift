@@ -72,7 +72,7 @@ final class WritePipeline: ResponseWaiter, @unchecked Sendable {
         let context = request.context
         self.context = context
         loopIndex = context.loop.index
-        entry = request.changes?.entry(for: command) ?? command
+        entry = request.signing(request.changes?.entry(for: command) ?? command)
     }
 
     // MARK: Validate and estimate

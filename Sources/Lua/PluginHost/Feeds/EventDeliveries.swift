@@ -264,7 +264,10 @@ final class EventDeliveries {
             feed.position = FeedPosition(revision: gap.upperBound + 1)
             return
         }
-        let batch = source.read(from: feed.position, limit: feed.pace.events) { plugins.wants($0, feed.index) }
+        let request = FeedRequest(limit: feed.pace.events, hasOldValues: plugins.wantsOldValues(feed.index)) {
+            [index = feed.index] in plugins.wants($0, index)
+        }
+        let batch = source.read(from: feed.position, request)
         if let gap = batch.gap {
             let record = source.gap(gap, batch.isGapDamaged ? "damaged" : "compacted")
             if batch.isGapDamaged {
@@ -399,7 +402,7 @@ final class EventDeliveries {
                 isStored = false
             }
             guard feeds[i].underway == nil else { continue }
-            let ticket = SinkTicket(feeds[i].remotes)
+            let ticket = SinkTicket(feeds[i].remotes.filter(\.isVolatile))
             if ticket.isSettled {
                 feeds[i].durable = feeds[i].unfinished
                 isStored = false

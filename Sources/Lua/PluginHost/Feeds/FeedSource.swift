@@ -26,6 +26,13 @@ struct FeedBatch {
     fileprivate var bytes = 0
 }
 
+/// What a feed wants of the next events.
+struct FeedRequest {
+    let limit: Int
+    let hasOldValues: Bool
+    let wants: (UnsafeRawBufferPointer) -> Bool
+}
+
 /// Key changes for all feeds of a node. Confined to the plugin thread.
 ///
 /// It keeps at most ``maxRecentBytes`` in memory. Older batches are dropped and read from history instead.
@@ -33,7 +40,12 @@ final class FeedSource {
     private let node: Node
     private let fatal: FatalHandler
     private let source: String
-    private var reader: LMDBRecordReader?
+    private lazy var reader: LMDBRecordReader = {
+        guard let reader = try? node.makeReader() else { fatal("cannot open a database reader for plugin events") }
+        return reader
+    }()
+    /// The revision from history within which a feed has stopped last. A large one must not be read again for each batch.
+    private var begun: EventBatch?
     /// Consecutive batches from the bus, up to revision `published`.
     private var recent: Deque<EventBatch> = []
     private var recentBytes = 0
@@ -64,12 +76,14 @@ final class FeedSource {
     /// Skips revisions that the bus does not deliver. Only history contains them.
     func skip(through revision: Int64) {
         recent.removeAll()
+        begun = nil
         recentBytes = 0
         published = max(published, revision)
     }
 
     /// Drops batches that every feed has received.
     func forget(before revision: Int64) {
+        if let begun, begun.revision < revision { self.begun = nil }
         let taken = recent.prefix { $0.revision < revision }
         if taken.isEmpty { return }
         recentBytes -= taken.reduce(0) { $0 + $1.bytes.count }
@@ -78,32 +92,25 @@ final class FeedSource {
 
     /// Returns the next wanted events: at most `limit`, and about ``FeedPacer/maxBytes``. The batch can be empty
     /// although more events follow, because one call reads only a part of the history.
-    func read(
-        from position: FeedPosition, through last: Int64 = .max, limit: Int, wants: (UnsafeRawBufferPointer) -> Bool
-    ) -> FeedBatch {
+    func read(from position: FeedPosition, through last: Int64 = .max, _ request: FeedRequest) -> FeedBatch {
         var batch = FeedBatch(next: position)
         if position.revision > published { return batch }
-        if let first = recent.first, first.revision <= position.revision {
-            for changes in recent.drop(while: { $0.revision < position.revision }) {
-                guard add(changes, to: &batch, limit, wants) else { break }
-            }
-            return batch
-        }
-        if reader == nil { reader = try? node.makeReader() }
-        guard let reader else { fatal("cannot open a database reader for plugin events") }
         do throws(MVCCError) {
-            var isWhole = true
-            let next = try node.store.history(
-                from: position.revision, through: min(published, last), maxEvents: Self.maxHistoryEvents,
-                maxBytes: Self.maxHistoryBytes, reader: reader
-            ) { if isWhole { isWhole = add($0, to: &batch, limit, wants) } }
-            if isWhole { batch.next = FeedPosition(revision: max(next, position.revision)) }
+            if let first = recent.first, first.revision <= position.revision {
+                for changes in recent.drop(while: { $0.revision < position.revision }) {
+                    guard try add(changes, to: &batch, request) else { break }
+                }
+            } else if let begun, begun.revision == position.revision, try !add(begun, to: &batch, request) {
+                return batch
+            } else {
+                try addHistory(through: min(published, last), to: &batch, request)
+            }
         } catch .corruptRecord(let damaged) {
             // Any other member gets the record back with its repair.
             guard node.status.isSoleVoter.load(ordering: .relaxed) else { return FeedBatch(next: position) }
             // A read looks one record ahead, so it cannot deliver the revision directly before the damage either.
             if damaged.main - 2 >= position.revision, damaged.main - 2 < last {
-                return read(from: position, through: damaged.main - 2, limit: limit, wants: wants)
+                return read(from: position, through: damaged.main - 2, request)
             }
             let end = min(max(position.revision, damaged.main), position.revision + 1, published)
             batch = FeedBatch(next: FeedPosition(revision: end + 1))
@@ -119,24 +126,40 @@ final class FeedSource {
         return batch
     }
 
+    private func addHistory(through last: Int64, to batch: inout FeedBatch, _ request: FeedRequest) throws(MVCCError) {
+        let first = batch.next.revision
+        if first > last { return }
+        var found: [EventBatch] = []
+        let next = try node.store.history(
+            from: first, through: last, maxEvents: Self.maxHistoryEvents, maxBytes: Self.maxHistoryBytes,
+            hasAuthors: true, reader: reader
+        ) { found.append($0) }
+        for changes in found where try !add(changes, to: &batch, request) {
+            begun = changes
+            return
+        }
+        batch.next = FeedPosition(revision: max(next, first))
+    }
+
     /// Adds the remaining events of one revision. Returns false if the batch is full before the revision ends.
-    private func add(
-        _ changes: EventBatch, to batch: inout FeedBatch, _ limit: Int, _ wants: (UnsafeRawBufferPointer) -> Bool
-    ) -> Bool {
+    private func add(_ changes: EventBatch, to batch: inout FeedBatch, _ request: FeedRequest) throws(MVCCError) -> Bool
+    {
         let first = changes.revision == batch.next.revision ? batch.next.taken : 0
-        for sub in changes.events.indices.dropFirst(first) where changes.with(changes.events[sub].key, wants) {
-            let event = changes.events[sub]
+        for sub in changes.events.indices.dropFirst(first) where changes.with(changes.events[sub].key, request.wants) {
+            batch.next = FeedPosition(revision: changes.revision, taken: sub)
+            if batch.events.count >= request.limit || batch.bytes >= FeedPacer.maxBytes { return false }
+            var event = HookEvent(changes, sub, time: timeSince1970().inSeconds, source: source)
+            do throws(MVCCError) {
+                if request.hasOldValues { try event.readOld(of: changes.events[sub], from: node.store, reader: reader) }
+            } catch {
+                // Any other member gets the damaged record back with its repair.
+                guard node.status.isSoleVoter.load(ordering: .relaxed) else { throw error }
+                event.old = .compacted
+            }
             // A large event does not join others. It gets a batch of its own.
-            let isTooLarge = !batch.events.isEmpty && batch.bytes + event.record.count > FeedPacer.maxBytes
-            if batch.events.count >= limit || batch.bytes >= FeedPacer.maxBytes || isTooLarge {
-                batch.next = FeedPosition(revision: changes.revision, taken: sub)
-                return false
-            }
-            batch.bytes += event.record.count
-            guard let hook = try? HookEvent(changes, sub, time: timeSince1970().inSeconds, source: source) else {
-                fatal("event \(changes.revision).\(sub) cannot be decoded")
-            }
-            batch.events.append(hook)
+            if !batch.events.isEmpty, batch.bytes + event.byteCount > FeedPacer.maxBytes { return false }
+            batch.bytes += event.byteCount
+            batch.events.append(event)
         }
         batch.next = FeedPosition(revision: changes.revision + 1)
         return true

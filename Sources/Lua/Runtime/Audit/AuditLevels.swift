@@ -88,6 +88,10 @@ package struct AuditLevels: Sendable {
     }
 
     package func choose(_ record: AuditRecord) -> Choice {
+        // Nobody knows any more which of these rules has applied.
+        if record.isRebuilt, record.identity.claims == nil, rules.contains(where: { $0.roles != nil }) {
+            return Choice(level: .metadata)
+        }
         // Rules for some operations that come before the first one for all.
         var narrow: [Selection] = []
         var rest = standard

@@ -32,6 +32,8 @@ package struct AuditRecord: Sendable {
     package var isOutcomeUnknown = false
     /// It changed keys although the client got an error.
     package var isAppliedDespiteError = false
+    /// It was made from the history of the keys, because the original may be lost. It lacks all that the history does not keep.
+    package var isRebuilt = false
     /// Details of calls without keys, such as the digests of a plugin set.
     package var details: Details = []
     /// An unauthenticated caller was rejected. Such a record has a smaller size limit.

@@ -77,7 +77,7 @@ package final class AuditRecordJSON {
         addCaller(record)
         addSubject(record)
         list(",\"plugins\":[", record.decisions) { add($0, of: record, choice, mask) }
-        if record.stage == .completed { addTimes(record) }
+        if record.stage == .completed, !record.isRebuilt { addTimes(record) }
         if form != .minimal { out.add(extra) }
         if choice.level != .metadata {
             let fits =
@@ -95,7 +95,7 @@ package final class AuditRecordJSON {
     private func addOutcome(_ record: AuditRecord) {
         // The node generated the id, so it needs no escaping.
         out.add("{\"id\":\"")
-        out.add(options.idPrefix)
+        if !record.isRebuilt { out.add(options.idPrefix) }
         out.add(record.id)
         out.add(
             record.stage == .decided ? "\",\"stage\":\"decided\",\"time\":\"" : "\",\"stage\":\"completed\",\"time\":\""
@@ -106,6 +106,7 @@ package final class AuditRecordJSON {
         out.add(record.isAllowed ? "\",\"allowed\":true,\"code\":" : "\",\"allowed\":false,\"code\":")
         out.add(decimal: Int64(record.code))
         if record.stage == .completed {
+            if record.isRebuilt { out.add(",\"rebuilt\":true") }
             if record.isAppliedDespiteError { out.add(",\"applied\":true") }
             if record.isOutcomeUnknown { out.add(",\"outcome\":\"unknown\"") }
             if let branch = record.branch { text("branch", branch.rawValue) }

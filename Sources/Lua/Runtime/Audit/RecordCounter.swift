@@ -72,6 +72,7 @@ package struct RecordCounter: Sendable {
     ///
     /// - Returns: the work done, in comparisons and updates.
     package mutating func count(_ record: AuditRecord, into registry: MetricRegistry) -> Int {
+        if record.isRebuilt { return 0 }
         timed.removeAll(keepingCapacity: true)
         var work = 0
         for (i, op) in record.request.ops.enumerated() where !op.isSkipped {

@@ -63,6 +63,9 @@ package struct RecordField: Sendable {
             "gRPC status code; 0 is OK. In *decided*, that of the decision"),
         .init("message", .text(luaType: "string?", { $0.message }, { $0.message = $1 }), "the message of that status"),
         .init(
+            "rebuilt", .boolean({ $0.isRebuilt }, { $0.isRebuilt = $1 }),
+            "true if it was [made from the history](../audit.md#rebuilt-records), because the original may be lost"),
+        .init(
             "branch",
             .text(
                 luaType: #""success"|"failure"?"#, { $0.branch?.rawValue ?? "" }, { $0.branch = .init(rawValue: $1) }),

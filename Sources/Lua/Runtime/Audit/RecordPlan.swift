@@ -11,6 +11,14 @@ package struct RecordPlan: Sendable {
     var counter = RecordCounter()
 }
 
+/// What `init` has declared for `hook.records`.
+struct DeclaredRecords: Sendable {
+    /// Those of all writers; nil if records are also counted.
+    var levels: [AuditLevels]?
+    /// How the first writer shows a record.
+    var firstForm: (options: AuditJSONOptions, levels: AuditLevels)?
+}
+
 /// Lines of audit records on their way from an event loop to the plugin thread.
 package struct AuditLines: Sendable {
     /// The lines of one sink, each with a newline.

@@ -62,7 +62,7 @@ extension LoadedPlugin {
 
     /// Like ``wants(_:)``, but false as well if the plugin's rules give the record the level `none`.
     func uses(_ record: AuditRecord) -> Bool {
-        wants(record) && recordLevels?.contains { $0.choose(record).level != .none } ?? true
+        wants(record) && declaredRecords.levels?.contains { $0.choose(record).level != .none } ?? true
     }
 
     fileprivate func isBound(to op: PluginOp) -> Bool {

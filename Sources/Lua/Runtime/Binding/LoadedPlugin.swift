@@ -9,7 +9,7 @@ import Synchronization
 
 /// A checked package with its binding: everything that its VMs need. It does not change while the set is loaded.
 ///
-/// Unchecked: `hooks`, `rules`, `prefixes`, `recordPlan`, `recordLevels`, `differences`, `derivedInSet` and `reportedMistakes` change only
+/// Unchecked: `hooks`, `rules`, `prefixes`, `recordPlan`, `declaredRecords`, `differences`, `derivedInSet` and `reportedMistakes` change only
 /// while the set is checked, before other threads see the object. Everything else is immutable or locked.
 package final class LoadedPlugin: @unchecked Sendable {
     private let owner = ThreadOwner()
@@ -55,8 +55,8 @@ package final class LoadedPlugin: @unchecked Sendable {
     let pauseEnds = Mutex([PluginHook: Double]())
     /// What the node does with the plugin's audit records without Lua; nil if the plugin thread must see them.
     private(set) var recordPlan: RecordPlan?
-    /// The levels at which the plugin writes audit records, if it does nothing else with them; otherwise nil.
-    private(set) var recordLevels: [AuditLevels]?
+    /// Empty unless it leaves its records to the node.
+    private(set) var declaredRecords = DeclaredRecords()
     /// The encoded configuration for `init`.
     let configuration: [UInt8]
     let configurationDigest: ConfigurationDigest
@@ -342,9 +342,9 @@ package final class LoadedPlugin: @unchecked Sendable {
     }
 
     /// Lets event loops decide which records the plugin ignores. Only the check of a set may call this.
-    func writesRecords(at levels: [AuditLevels]?) {
+    func writesRecords(as declared: DeclaredRecords) {
         owner.assertCurrent()
-        recordLevels = levels
+        declaredRecords = declared
     }
 
     package func failurePolicy(_ hook: PluginHook) -> FailurePolicy { openHooks.contains(hook) ? .open : .closed }

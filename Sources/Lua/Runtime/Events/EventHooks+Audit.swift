@@ -38,6 +38,10 @@ extension EventHooks {
     }
 
     package var hasAuditHooks: Bool { !auditors.isEmpty }
+    /// The plugins that write records somewhere, by their index in the set.
+    package var recorders: [Int] {
+        zip(self.set.chain(.audit), auditors).filter { $1.vm.functions.sinks.isInUse }.map(\.0)
+    }
     package var requiresRecords: Bool { auditors.contains { $0.plugin.needsRecord } }
     /// Whether a plugin takes the records that an ``AuditEncoder`` has seen. One with a record plan takes their lines.
     package var takesSeenRecords: Bool { auditors.contains { !$0.hasRecordPlan } }
@@ -131,7 +135,7 @@ extension EventHooks {
         scope.request = record.request
         scope.show(record.identity)
         var record = record
-        record.id = set.environment.idPrefix + record.id
+        if !record.isRebuilt { record.id = set.environment.idPrefix + record.id }
         RecordField.show(record, in: scope.view)
     }
 

@@ -21,7 +21,7 @@ extension EventHooks {
         }
         for event in lastWrites.reversed() {
             guard let pair = event.keyValue, rules.contains(where: { $0.rule.covers(pair.key) }) else { continue }
-            guard let change = try change(of: event, pair, vm.functions.context).map(LuaEncoder.encode) else {
+            guard let change = Self.change(of: event, pair, vm.functions.context).map(LuaEncoder.encode) else {
                 continue
             }
             for (rule, function) in rules where rule.covers(pair.key) {
@@ -36,39 +36,18 @@ extension EventHooks {
     }
 
     /// Nil for a key that one revision has created and deleted.
-    private func change(of event: HookEvent, _ pair: PluginKeyValue, _ context: VMContext) throws(PluginVM.Failure)
-        -> LuaValue?
-    {
-        func side(_ pair: PluginKeyValue) -> LuaValue {
-            .table(
-                [("lease", .integer(pair.lease))] + (context.hides(pair.key) ? [] : [("value", .string(pair.value))]))
-        }
-        // An event does not say who has caused it.
+    private static func change(of event: HookEvent, _ pair: PluginKeyValue, _ context: VMContext) -> LuaValue? {
+        let isPut = event.type == "put"
+        guard isPut || event.old != nil else { return nil }
+        let isSecret = context.hides(pair.key)
+        let author = [("user", event.user), ("request_id", event.requestID), ("plugin", event.author)]
         var fields: [(String, LuaValue)] = [
             ("key", .string(pair.key)), ("cause", .text(event.cause.rawValue)), ("revision", .integer(event.revision)),
-            ("author", .map([])),
+            ("id", .text(event.id)),
+            ("author", .table(author.compactMap { name, text in text.map { (name, .text($0)) } })),
         ]
-        let isPut = event.type == "put"
-        if isPut { fields.append(("new", side(pair))) }
-        if let old = try stored(pair.key, before: event.revision) {
-            scope.eventValues.append(old.value)
-            fields.append(("old", side(old)))
-        } else if let store = scope.storeView, store.compactRevision < event.revision, event.revision <= store.revision
-        {
-            if !isPut { return nil }
-        } else if !isPut || pair.version > 1 {
-            // The key has existed, but a compaction has removed that version.
-            fields.append(("old", .map([])))
-        }
+        if isPut { fields.append(("new", HookEvent.Side.stored(pair).luaValue(hidesValue: isSecret))) }
+        if let old = event.old { fields.append(("old", old.luaValue(hidesValue: isSecret))) }
         return .table(fields)
-    }
-
-    private func stored(_ key: [UInt8], before revision: Int64) throws(PluginVM.Failure) -> PluginKeyValue? {
-        guard let store = scope.storeView, revision > 1 else { return nil }
-        store.pinnedRevision = revision - 1
-        defer { store.pinnedRevision = 0 }
-        let pair = store.get(key)
-        if store.takeDamage() { throw PluginVM.Failure(kind: .lua, message: "a stored record is damaged") }
-        return pair
     }
 }

@@ -107,6 +107,11 @@ package final class EventHooks {
         return prefixes.isEmpty || prefixes.contains { key.starts(with: $0) }
     }
 
+    /// Whether the events of a plugin need the keys as they were before.
+    package func wantsOldValues(_ index: Int) -> Bool {
+        set.plugins[index].manifest.ruleHooks.contains(.onEvent) || vms[index]?.functions.changes.wantsOldValues == true
+    }
+
     /// Delivers a batch to one plugin, without the events of keys that its prefixes exclude.
     package func deliver(_ batch: [HookEvent], to index: Int) -> FeedOutcome {
         guard set.plugins.indices.contains(index), let vm = vms[index] else { return .taken(load: 0) }
@@ -117,7 +122,7 @@ package final class EventHooks {
         guard !wanted.isEmpty else { return .taken(load: 0) }
         if vm.leavesChanges { return deliver(wanted, vm) }
         scope.forgetIdentity()
-        scope.eventValues = wanted.compactMap { $0.keyValue?.value }
+        scope.eventValues = wanted.compactMap { $0.keyValue?.value } + wanted.compactMap { $0.old?.pair?.value }
         defer { scope.eventValues = [] }
         let hasRules = plugin.manifest.ruleHooks.contains(.onEvent)
         do throws(PluginVM.Failure) {

@@ -12,14 +12,13 @@ import MoonraftPluginSinks
 
 /// The file of positions below a sink directory.
 package struct FeedPositions: Sendable {
-    /// No sink can have this name, because it starts with a dot.
-    private static let name = ".positions"
     private static let maxBytes = 1 << 20
     private let file: AtomicFile
     private let clusterID: UInt64
 
-    package init(directory: String, clusterID: UInt64) {
-        file = AtomicFile(directory: directory, name: Self.name)
+    /// - Parameter name: it starts with a dot, so that no sink can have it.
+    package init(directory: String, name: String = ".positions", clusterID: UInt64) {
+        file = AtomicFile(directory: directory, name: name)
         self.clusterID = clusterID
     }
 

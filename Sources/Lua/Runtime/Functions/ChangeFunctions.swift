@@ -11,6 +11,8 @@ final class ChangeFunctions {
     /// The writers that `sink:changes` has created.
     private var writers: [(sink: Int, hasValues: Bool)] = []
     private let text = TextBuffer()
+    /// Whether `init` has called `hook.old_values`.
+    var wantsOldValues = false
 
     init(_ context: VMContext, _ sinks: SinkFunctions) {
         self.context = context
@@ -61,7 +63,7 @@ final class ChangeFunctions {
         return nil
     }
 
-    /// Writes an event as JSON, with the names in alphabetical order.
+    /// Writes an event as JSON.
     ///
     /// - Parameter isTight: whether text becomes base64 where that is shorter.
     private func describe(_ event: HookEvent, hasValue: Bool, isTight: Bool) {
@@ -89,24 +91,38 @@ final class ChangeFunctions {
             text.add(",\"lease\":")
             text.add(json: LeaseText.encode(pair.lease))
         }
-        if let author = event.author {
-            text.add(",\"author\":")
-            text.add(json: author)
-        }
-        if let reason = event.reason {
-            text.add(",\"reason\":")
-            text.add(json: reason)
-        }
+        add(",\"cause\":", event.cause.rawValue)
+        add(",\"reason\":", event.reason)
+        add(",\"user\":", event.user)
+        add(",\"request_id\":", event.requestID)
+        add(",\"author\":", event.author)
+        // Values under secret prefixes are never sent.
+        let hasValue = hasValue && !context.hides(pair.key)
+        if let old = event.old { describe(old, hasValue: hasValue, isTight: isTight) }
         text.add(",\"revision\":")
         text.add(decimal: event.revision)
         text.add(isPut ? ",\"type\":\"put\"" : ",\"type\":\"delete\"")
         if isPut {
-            // Values under secret prefixes are never sent.
-            if hasValue && !context.hides(pair.key) { add(",\"value", pair.value, isTight) }
+            if hasValue { add(",\"value", pair.value, isTight) }
             text.add(",\"version\":")
             text.add(decimal: pair.version)
         }
         text.add("}")
+    }
+
+    private func describe(_ old: HookEvent.Side, hasValue: Bool, isTight: Bool) {
+        guard let pair = old.pair else { return text.add(",\"old\":{\"compacted\":true}") }
+        text.add(",\"old\":{\"revision\":")
+        text.add(decimal: pair.modRevision)
+        if pair.lease != 0 { add(",\"lease\":", LeaseText.encode(pair.lease)) }
+        if hasValue { add(",\"value", pair.value, isTight) }
+        text.add("}")
+    }
+
+    private func add(_ name: StaticString, _ value: String?) {
+        guard let value else { return }
+        text.add(name)
+        text.add(json: value)
     }
 
     private func number(_ name: String, _ event: HookEvent) -> Int64 {

@@ -18,7 +18,8 @@ extension HostFunction {
         case .storeSet, .storeDelete, .storeIncrement, .limitTake, .stateSet, .stateIncrement, .metricIncrement,
             .metricSet, .metricObserve, .metricRemove, .logDebug, .logInfo, .logWarn, .logError:
             .sideEffect
-        case .jobReport, .hookSkip, .hookPure, .hookCertificates, .hookRecords, .hookChanges, .jsonEncode, .jsonDecode,
+        case .jobReport, .hookSkip, .hookPure, .hookCertificates, .hookRecords, .hookChanges, .hookOldValues,
+            .jsonEncode, .jsonDecode,
             .hookClusterRoles, .hookMistake, .hookCheckPrefix, .hookCheckPattern, .jsonArray,
             .jsonIsArray,
             .jsonGet, .jsonFind, .jsonShape, .jsonSchema, .jsonSet, .regexCompile, .regexTest, .regexMatch,

@@ -23,6 +23,10 @@ extension HostFunction {
                 `authn` also gets the SPIFFE id of a verified client certificate, if the call has no token. The \
                 identity expires with the certificate, and an id that no plugin recognizes is ignored.
                 """)
+        case .hookOldValues:
+            Definition(
+                "hook", "old_values", [.initialize], [],
+                "Each event of a key that existed before also has `old`, for `on_event` and for `sink:changes`.")
         case .hookRecords:
             Definition(
                 "hook", "records", [.audit], [.init("rec", "moonraft.rec")], returns: ["boolean", "string?"],

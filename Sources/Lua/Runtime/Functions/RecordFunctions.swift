@@ -137,8 +137,11 @@ final class RecordFunctions {
         return plan
     }
 
-    /// The levels of all writers; nil if records are also counted.
-    var levels: [AuditLevels]? { metrics.followsRecords ? nil : writers.map(\.levels) }
+    var declared: DeclaredRecords {
+        DeclaredRecords(
+            levels: metrics.followsRecords ? nil : writers.map(\.levels),
+            firstForm: writers.first.map { ($0.options, $0.levels) })
+    }
 
     /// `hook.records`, when a script calls it.
     func writeRecord(_ call: HostCall) throws(HostError) {

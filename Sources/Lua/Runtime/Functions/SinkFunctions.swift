@@ -380,6 +380,8 @@ package final class SinkFunctions {
     }
 
     /// Syncs the lines that were flushed, so their events need not be delivered again.
+    var isInUse: Bool { !sinks.isEmpty }
+
     func makeDurable() throws(SinkError) {
         for opened in sinks { try opened.sink?.makeDurable() }
     }

@@ -35,6 +35,7 @@ extension LoadedPlugin {
         if match.rpcs?.isEmpty == true || (namesCallers && ((match.users ?? []) + (match.roles ?? [])).isEmpty) {
             return "its match selects no request"
         }
-        return recordLevels?.allSatisfy(\.recordsNothing) == true ? "every request has the level \"none\"" : nil
+        return declaredRecords.levels?.allSatisfy(\.recordsNothing) == true
+            ? "every request has the level \"none\"" : nil
     }
 }

@@ -53,7 +53,7 @@ package enum PluginCheck {
                 throw problem
             }
             if vm.leavesRecords, plugin.hooks.contains(.audit), role == .events {
-                plugin.writesRecords(at: vm.functions.records.levels)
+                plugin.writesRecords(as: vm.functions.records.declared)
             }
             if vm.leavesRecords, plugin.hooks.contains(.audit), let plan = vm.functions.records.plan {
                 plugin.leaveRecords(to: plan)

@@ -4,6 +4,15 @@ import MoonraftMVCC
 
 /// An event as `on_event` gets it (docs/plugins/reference/sinks.md#events).
 package struct HookEvent: Sendable {
+    /// A key before or after a change.
+    package enum Side: Sendable {
+        case stored(PluginKeyValue)
+        /// The key has existed, but a compaction has removed that version.
+        case compacted
+
+        package var pair: PluginKeyValue? { if case .stored(let pair) = self { pair } else { nil } }
+    }
+
     /// `put`, `delete`, `compact`, `lease_grant` …
     package var type: String
     /// `REVISION.SUB`, or `TERM.INDEX` for events without a revision.
@@ -17,8 +26,13 @@ package struct HookEvent: Sendable {
     /// Put and delete: the key; put: the value and its metadata.
     package var keyValue: PluginKeyValue?
     package var reason: String?
-    /// The plugin that has added this write, if that is known.
+    /// The plugin that has added this write.
     package var author: String?
+    /// Nil if the caller was anonymous, or if no request has made the change.
+    package var user: String?
+    package var requestID: String?
+    /// Nil if the key did not exist, or if the plugin has not asked.
+    package var old: Side?
     /// Other events.
     package var fields: [(String, LuaValue)] = []
 
@@ -32,29 +46,46 @@ package struct HookEvent: Sendable {
     }
 
     /// The change at a position of a revision.
-    package init(_ changes: EventBatch, _ sub: Int, time: Double, source: String) throws {
+    package init(_ changes: EventBatch, _ sub: Int, time: Double, source: String) {
         let event = changes.events[sub]
         self.init(
             type: event.isDelete ? "delete" : "put", id: "\(changes.revision).\(sub)", revision: changes.revision,
             sub: Int64(sub), time: time, source: source)
-        author = changes.author(of: sub)
-        reason = (author == nil ? changes.reason : .plugin).pluginName
-        keyValue = try changes.with(event.record) { record in
-            let view = try KeyValueView(record)
-            return PluginKeyValue(
-                key: view.key.array, value: view.value.array, createRevision: view.createRevision,
-                modRevision: view.modRevision, version: view.version, lease: view.lease)
+        let origin = changes.author(of: sub)
+        author = origin.plugin
+        reason = origin.reason.pluginName
+        user = origin.user?.isEmpty == false ? origin.user : nil
+        requestID = origin.requestID
+        keyValue = changes.with(event.record, Self.pair)
+    }
+
+    /// Reads the key of a change as it was before its revision.
+    package mutating func readOld(of event: EventRecord, from store: MVCCStore, reader: RecordReader) throws(MVCCError)
+    {
+        if let record = try store.previousRecord(of: event, at: revision, reader: reader) {
+            old = .stored(record.withUnsafeBytes(Self.pair))
+        } else if event.previous != nil || (revision <= store.compactRevision && !event.created) {
+            old = .compacted
         }
+    }
+
+    private static func pair(_ record: UnsafeRawBufferPointer) -> PluginKeyValue {
+        guard let view = try? KeyValueView(record) else { preconditionFailure("a checked record cannot be decoded") }
+        return PluginKeyValue(
+            key: view.key.array, value: view.value.array, createRevision: view.createRevision,
+            modRevision: view.modRevision, version: view.version, lease: view.lease)
+    }
+
+    /// The bytes of its key and its values.
+    package var byteCount: Int {
+        (keyValue?.key.count ?? 0) + (keyValue?.value.count ?? 0) + (old?.pair?.value.count ?? 0)
     }
 
     /// Of a put or a delete.
     var cause: ChangeCause {
         if author != nil { return .plugin }
-        switch reason {
-        case "client", "txn": return .client
-        case "lease_expired", "lease_revoked": return .lease
-        default: return ChangeCause(rawValue: reason ?? "") ?? .unknown
-        }
+        return EventReason.allCases.first { $0.pluginName == reason }?.cause ?? ChangeCause(rawValue: reason ?? "")
+            ?? .unknown
     }
 
     /// - Parameter hidesValue: whether the value must not be written to a file.
@@ -76,13 +107,33 @@ package struct HookEvent: Sendable {
         }
         if let reason { pairs.append(("reason", .text(reason))) }
         if let author { pairs.append(("author", .text(author))) }
+        if let user { pairs.append(("user", .text(user))) }
+        if let requestID { pairs.append(("request_id", .text(requestID))) }
+        if let old { pairs.append(("old", old.luaValue(hidesValue: hidesValue))) }
         if !fields.isEmpty { pairs.append(("fields", .table(fields))) }
         return .table(pairs)
     }
 }
 
+extension HookEvent.Side {
+    func luaValue(hidesValue: Bool) -> LuaValue {
+        guard let pair else { return .table([("compacted", .boolean(true))]) }
+        let place: [(String, LuaValue)] = [("lease", .integer(pair.lease)), ("revision", .integer(pair.modRevision))]
+        return .table(place + (hidesValue ? [] : [("value", .string(pair.value))]))
+    }
+}
+
 extension EventReason {
-    /// The name that scripts see. For events from history, the reason is unknown.
+    package var cause: ChangeCause {
+        switch self {
+        case .client, .transaction: .client
+        case .leaseExpired, .leaseRevoked: .lease
+        case .plugin: .plugin
+        case .unknown: .unknown
+        }
+    }
+
+    /// The name that scripts see.
     package var pluginName: String {
         switch self {
         case .client: "client"

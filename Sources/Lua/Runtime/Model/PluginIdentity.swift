@@ -42,6 +42,9 @@ package final class PluginIdentity: Sendable {
     /// the password is itself the token.
     package let login: PluginLogin?
 
+    /// What a change keeps of this caller. A certificate stands in for a missing user.
+    package var authorName: String { user.isEmpty && !certificate.isEmpty ? "CN=" + certificate : user }
+
     package init(
         user: String = "", roles: [String] = [], peer: String = "", certificate: String = "", source: Source = .none,
         expires: Double? = nil, isExternal: Bool = false, reliesOnRoles: Bool = false, isUnprivileged: Bool = false,

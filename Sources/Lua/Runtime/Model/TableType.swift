@@ -18,6 +18,7 @@ package struct TableType: Sendable {
         [
             "key": "string", "old": "moonraft.side?", "new": "moonraft.side?", "author": "moonraft.id",
             "cause": ChangeCause.allCases.map { "\"\($0)\"" }.joined(separator: "|"), "revision": "integer?",
+            "id": "string?",
         ])
     static let side = TableType("side", ["value": "string", "json": "any", "lease": "integer"])
     static let pair = TableType(
@@ -30,7 +31,9 @@ package struct TableType: Sendable {
         "event",
         [
             "type": "string", "id": "string", "revision": "integer", "sub": "integer", "time": "number",
-            "source": "string", "cause": "string?", "reason": "string?", "author": "string?", "fields": "table?",
+            "source": "string", "cause": "string?", "reason": "string?", "author": "string?", "user": "string?",
+            "request_id": "string?", "fields": "table?",
+            "old": "{value: string?, lease: integer?, revision: integer?, compacted: boolean?}?",
         ], extending: pair.fields.map { ($0.name, $0.luaType + "?") })
     static let run = TableType("run", ["time": "number", "step": "integer", "cursor": "string?", "version": "string?"])
     static let jobRun = TableType(

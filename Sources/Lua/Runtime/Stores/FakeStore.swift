@@ -32,6 +32,16 @@ package final class FakeStore: EvaluatingStore {
 
     package override func state(of derived: DerivedPrefix, plugin: String) -> DerivedState { derivedState }
 
+    /// The changes of a revision as a feed gets them, with their old values.
+    package func events(of changes: EventBatch, time: Double) -> [HookEvent] {
+        changes.events.indices.map { sub in
+            var event = HookEvent(changes, sub, time: time, source: "c1/1")
+            // Records in memory cannot be damaged.
+            try? event.readOld(of: changes.events[sub], from: machine.store, reader: reader)
+            return event
+        }
+    }
+
     // MARK: Leases
 
     package override func lease(_ id: Int64) -> PluginLease.Lookup {
@@ -125,7 +135,7 @@ package final class FakeStore: EvaluatingStore {
         store.beginBatch()
         store.begin(reader: reader)
         body(store)
-        _ = store.commit(reason: .client)
+        _ = store.commit()
         store.endBatch()
         times.byRevision[revision] = times.clock()
     }

@@ -7,9 +7,9 @@ enum RecordLayout {
 
     private static let record = ranks(
         """
-        id stage time rpc allowed code applied outcome branch deleted revision term index message cluster member trace_id
-        peer user certificate roles source name lease ttl at_revision details plugins us extra ops skipped ops_omitted
-        writes_omitted truncated sink seq prev hash
+        id stage time rpc allowed code rebuilt applied outcome branch deleted revision term index message cluster member
+        trace_id peer user certificate roles source name lease ttl at_revision details plugins us extra ops skipped
+        ops_omitted writes_omitted truncated sink seq prev hash
         """)
     private static let checkpoint = ranks("stage time key signature seq prev hash")
     private static let operation = ranks(

@@ -311,7 +311,7 @@ final class PluginUnderTest {
     /// Calls `rule.observe` for what a request has changed. An error of a rule fails the test.
     func observe(_ applied: ApplyResult?) throws(HostError) {
         guard set.plugins[0].manifest.ruleHooks.contains(.onEvent), let changes = applied?.events else { return }
-        let batch = changes.events.indices.compactMap { try? HookEvent(changes, $0, time: clock.now, source: "c1/1") }
+        let batch = store.events(of: changes, time: clock.now)
         if let problem = problem(delivering: batch) { throw HostError("rule.observe: \(problem)") }
     }
 

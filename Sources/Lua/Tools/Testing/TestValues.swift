@@ -202,7 +202,7 @@ enum TestValues {
             [
                 "type", "id", "revision", "sub", "time", "source", "key", "value", "create_revision", "mod_revision",
                 "version", "lease",
-                "reason", "cause", "author", "fields",
+                "reason", "cause", "author", "user", "request_id", "old", "fields",
             ])
         guard let type = value["type"]?.string else { throw HostError("an event needs its type") }
         let revision = value["revision"]?.integer ?? Int64(number + 2)
@@ -217,6 +217,16 @@ enum TestValues {
                 modRevision: value["mod_revision"]?.integer ?? revision, version: value["version"]?.integer ?? 1,
                 lease: value["lease"]?.integer ?? 0)
             event.author = value["author"]?.string
+            event.user = value["user"]?.string
+            event.requestID = value["request_id"]?.string
+            event.old = value["old"].map { old in
+                guard let bytes = old["value"]?.bytes else { return .compacted }
+                let revision = old["revision"]?.integer ?? revision - 1
+                return .stored(
+                    PluginKeyValue(
+                        key: key, value: bytes, createRevision: revision, modRevision: revision, version: 1,
+                        lease: old["lease"]?.integer ?? 0))
+            }
             event.reason = value["reason"]?.string ?? value["cause"]?.string ?? "client"
         }
         event.fields = (value["fields"]?.pairs ?? []).map { ($0.key.described, $0.value) }

@@ -398,6 +398,33 @@ struct ArchiveReader {
         return nil
     }
 
+    // MARK: History
+
+    /// Opens the base backups from the newest to the oldest, until `body` returns the revision 0.
+    ///
+    /// - Parameter body: gets a backup, and a function that applies the changes up to a revision. Returns the revision before
+    ///   which it wants to go on.
+    func goBack(
+        before end: Int64, until second: Int64,
+        _ body: (ReplayedState, _ isOldest: Bool, _ advance: (Int64) throws -> Void) throws -> Int64
+    ) throws {
+        if let file {
+            _ = try body(ReplayedState(file, in: store, options), true) { _ in }
+            return
+        }
+        var timeline: Timeline? = try onlyTimeline()
+        var bases = timeline?.bases ?? []
+        if bases.isEmpty { throw ArchiveError("there is no base backup in \(store.location)") }
+        var end = end
+        while end > 0, let name = bases.popLast() {
+            guard bases.isEmpty || (name.revision < end && name.time < second) else { continue }
+            let state = try ReplayedState(name.text, in: store, options)
+            end = try body(state, bases.isEmpty) { revision in
+                _ = try replay(state, &timeline, until: .revision(revision)) { _ in }
+            }
+        }
+    }
+
     // MARK: Everything
 
     /// Restores every base backup and applies all changes. Where changes lead from one backup to the next, it compares the two.

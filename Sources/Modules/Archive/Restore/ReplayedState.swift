@@ -31,9 +31,12 @@ final class ReplayedState {
     /// The last entry after which the state had the hash that the cluster recorded.
     var comparedIndex: LogIndex?
 
+    /// Called before an entry that compacts the history.
+    var beforeCompaction: (() throws(ArchiveError) -> Void)?
+
     private let scratch: ScratchDirectory
     private let backend: Backend
-    private let reader: LMDBRecordReader
+    let reader: LMDBRecordReader
     private var uncommittedBytes = 0
     private var committedKeys = 0
 
@@ -97,6 +100,7 @@ final class ReplayedState {
                 "entry \(entry.index) of term \(entry.term) does not follow entry \(machine.appliedIndex) of term "
                     + "\(machine.appliedTerm)")
         }
+        if entry.kind == .normal, Command.kind(of: entry.data) == .compact { try beforeCompaction?() }
         machine.store.beginBatch()
         let result = machine.replay(entry)
         machine.store.endBatch()

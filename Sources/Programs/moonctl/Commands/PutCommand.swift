@@ -81,8 +81,7 @@ struct PutCommand: ClientCommand {
         do {
             response = try await read(at: revision)
         } catch {
-            // A compaction keeps the version that was current at its revision, however old that version is. The history
-            // is the second choice, because it waits for the audit records of all members.
+            // A compaction keeps the version that was current at its revision, however old that version is.
             let request = Moonraftpb_HistoryRequest.with {
                 $0.key = Data(key.bytes)
                 $0.before = revision &+ 1

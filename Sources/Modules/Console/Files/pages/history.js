@@ -4,7 +4,7 @@ import { fromBase64, toBase64 } from "./bytes.js";
 import { moonctl } from "./command.js";
 import { showDiff } from "./diff.js";
 import { badge, button, commandBox, element, replace, setText, status } from "./dom.js";
-import { auditGap, count, moment, size } from "./format.js";
+import { count, moment, size } from "./format.js";
 import { call } from "./gateway.js";
 import { confirm } from "./operation.js";
 import { readable } from "./value.js";
@@ -16,7 +16,7 @@ const mostVersions = 999;
 /** The changes of so many versions are open at first, unless their values are long. */
 const openVersions = 3;
 const mostOpenBytes = 64 * 1024;
-/** Without an audit record, members know the time of a revision to about a second at best. */
+/** Members know the time of a revision to about a second at best. */
 const exactMilliseconds = 3000;
 
 export class History {
@@ -47,7 +47,7 @@ export class History {
   }
 
   show() {
-    const { versions = [], more, compact_revision: compacted, has_authors: hasAuthors, problems = [] } = this.answer;
+    const { versions = [], more, compact_revision: compacted, has_authors: hasAuthors } = this.answer;
     const shown = more ? versions.slice(0, -1) : versions;
     // Items stay as they are if nothing about them has changed, so they keep the focus and stay open.
     const items = new Map(shown.map((version, index) => {
@@ -62,8 +62,6 @@ export class History {
     const notes = [
       !more && (compacted ? `The history before revision ${count(compacted)} has been compacted.` : versions.length === 0 && "The key has never existed."),
       versions.length > 0 && !hasAuthors && "Only administrators see authors.",
-      hasAuthors && shown.some((version) => !version.request_id) && "A version without an author has no audit record with keys.",
-      ...problems.map(auditGap),
     ];
     setText(this.note, notes.filter(Boolean).join(" "));
   }
@@ -162,8 +160,10 @@ function time({ earliest, latest }) {
   return latest - earliest <= exactMilliseconds ? end : `between ${moment(new Date(Number(earliest)))} and ${end}`;
 }
 
-function author({ request_id: id, user, peer, plugin }) {
-  if (!id) return undefined;
-  const link = element("a", { href: `#audit/${new URLSearchParams({ id })}` }, user ?? peer ?? "a timer");
-  return element("span", { class: "author" }, " by ", link, plugin && `, through the plugin ${plugin}`);
+function author({ request_id: id, user, cause, plugin }) {
+  if (!cause) return undefined;
+  const through = plugin && `through the plugin ${plugin}`;
+  if (!id) return element("span", { class: "author" }, ", ", through || (cause === "lease" ? "because its lease expired" : "by an unknown author"));
+  const link = element("a", { href: `#audit/${new URLSearchParams({ id })}` }, user ?? "an anonymous caller");
+  return element("span", { class: "author" }, " by ", link, through && `, ${through}`, cause === "lease" && ", who revoked its lease");
 }

@@ -3,89 +3,153 @@ import FoundationEssentials
 import Moonraft
 import MoonraftAdminWire
 import MoonraftText
+import MoonraftWire
 
-/// `history`: the versions of one key.
+/// `history`: who has changed some keys, when, and from what to what.
 struct HistoryCommand: ClientCommand {
     static let configuration = CommandConfiguration(
-        commandName: "history", abstract: "Lists the versions of a key with their times and authors, newest first.",
+        commandName: "history", abstract: "Lists the changes of a key with their times and authors, newest first.",
         discussion: """
-            A time with ~ is the latest possible one, because the cluster has forgotten the second. An author needs an audit record and an \
-            administrator. `get --rev` prints a version, and `put --from-revision` restores it.
+            A time with ~ is the latest possible one, because the cluster has forgotten the second. Only administrators and the \
+            roles in history.author-roles see authors. `get --rev` prints a version, and `put --from-revision` restores it.
 
             EXAMPLES:
-              # Who has changed this key?
-              moonctl history config/color
+              # Who has changed this key, and how?
+              moonctl history config/color --diff
+              # What has alice changed in the last hour?
+              moonctl history config/ --prefix --by alice --since 1h
+              # The history is compacted, so continue in the archive of backups
+              moonctl history config/color --from /var/backups/moonraft --identity key.txt
             """)
 
+    private static let maxLimit = 1_000
+
     @Argument(help: "The key.") var key: RawArgument
-    @Option(help: "Maximum number of versions, up to 1000.") var limit: UInt32 = 20
-    @Option(help: "Only versions before this revision.", transform: GoNumber.integer) var before: Int64 = 0
+    @Flag(help: "List the changes of all keys with this prefix.") var prefix = false
+    @Flag(help: "Show the lines that each change has removed and added.") var diff = false
+    @Option(help: ArgumentHelp("Only changes of this user; '' for anonymous callers.", valueName: "user"))
+    var by: String?
+    @Option(help: ArgumentHelp("From this time on, such as 1h, 10:30 or 2026-01-31, in UTC.", valueName: "time"))
+    var since: String?
+    @Option(help: ArgumentHelp("Only changes before this time.", valueName: "time")) var until: String?
+    @Option(help: "Maximum number of changes, up to 1000.") var limit = 20
+    @Option(help: ArgumentHelp("Only changes before this revision.", valueName: "revision")) var before: String?
+    @OptionGroup var archive: ArchiveFlags
     @OptionGroup(title: "Global options") var global: GlobalFlags
 
     func run() async throws(CommandError) {
-        let session = try Session(self, printing: Moonraftpb_HistoryResponse.self)
-        let request = Moonraftpb_HistoryRequest.with {
-            $0.key = Data(key.bytes)
-            $0.limit = limit
-            $0.before = before
-        }
-        let response: Moonraftpb_HistoryResponse = try await session.call(.history, request)
-        try session.print(response)
-        session.warn(about: response.problems)
-        if response.versions.isEmpty { session.warn("There is no version of this key since the last compaction") }
+        try archive.check()
+        let request = try request()
+        let session = try Session(self, printing: HistoryReport.self)
+        var response = try await stored(request, session)
+        if diff { try await addValues(to: &response, session) }
+        if archive.from != nil { try await continueInArchive(request, &response) }
+        try session.print(
+            HistoryReport(response, showsKeys: prefix, showsDiffs: diff, isFromArchive: archive.from != nil))
         if !response.versions.isEmpty, !response.hasAuthors_p { session.warn("Only administrators see authors") }
-        if response.more, let last = response.versions.last {
-            session.warn("There are older versions: add --before=\(last.revision)")
+        if response.more {
+            let sub = prefix && response.nextBeforeSub > 0 ? ".\(response.nextBeforeSub)" : ""
+            session.warn("There are older versions: add --before=\(response.nextBefore)\(sub)")
         }
     }
-}
 
-extension Moonraftpb_HistoryResponse: Report {
-    static var formats: Set<OutputFormat> { [.simple, .json, .protobuf, .table] }
-
-    func simple(_ output: inout Output, _ style: OutputStyle) { output.text(Columns(table()).text(.output)) }
-
-    func table() -> Table {
-        Table(
-            headings: ["revision", "time", "value", "author", "request"],
-            rows: versions.map { version in
-                let time = Self.time(version.latest).prefix(19).replacing("T", with: " ") + "Z"
-                var author =
-                    version.requestID.isEmpty ? "-" : "\(version.user.isEmpty ? "-" : version.user)@\(version.peer)"
-                if !version.plugin.isEmpty { author += " (plugin \(version.plugin))" }
-                let mark = version.earliest / 1000 == version.latest / 1000 ? "" : "~"
-                // An imported revision may have no time yet.
-                let when = version.latest == 0 ? "unknown" : (version.earliest == 0 ? "before " : mark) + time
-                return [
-                    "\(version.revision)", when,
-                    version.deleted ? "deleted" : "\(version.valueSize) B", author,
-                    version.requestID.isEmpty ? "-" : version.requestID,
-                ]
-            })
+    private func request() throws(CommandError) -> Moonraftpb_HistoryRequest {
+        guard limit >= 0 else { throw .badArguments("--limit must not be negative") }
+        let span = try KeySpan([key.bytes], prefix: prefix, fromKey: false)
+        var request = Moonraftpb_HistoryRequest()
+        request.key = span.key
+        request.rangeEnd = span.end
+        request.limit = UInt32(limit == 0 ? 20 : min(limit, Self.maxLimit))
+        if let by { request.user = by }
+        request.since = try second(since, "--since", .down)
+        request.until = try second(until, "--until", .up)
+        guard let before else { return request }
+        let parts = before.split(separator: ".", omittingEmptySubsequences: false).map {
+            try? GoNumber.integer(String($0))
+        }
+        guard parts.count <= 2, let revision = parts[0], let sub = parts.count == 2 ? parts[1] : 0 else {
+            throw .badArguments("--before takes a revision, such as 12, or a place in one, such as 12.3")
+        }
+        request.before = revision
+        request.beforeSub = sub
+        return request
     }
 
-    func json(_ style: OutputStyle) -> JSONOutput {
-        var object = JSONObject(header: hasHeader ? header : nil)
-        object.unlessEmpty(
-            "versions",
-            versions.map { version in
-                var fields = JSONObject()
-                fields.set("revision", .integer(version.revision))
-                fields.ifTrue("deleted", version.deleted)
-                fields.set("value_size", .integer(version.valueSize))
-                fields.unlessEmpty("earliest", version.earliest == 0 ? "" : Self.time(version.earliest))
-                fields.unlessEmpty("latest", version.latest == 0 ? "" : Self.time(version.latest))
-                fields.unlessEmpty("user", version.user)
-                fields.unlessEmpty("peer", version.peer)
-                fields.unlessEmpty("plugin", version.plugin)
-                fields.unlessEmpty("request_id", version.requestID)
-                return .object(fields)
-            })
-        object.ifTrue("more", more)
-        object.unlessZero("compact_revision", compactRevision)
-        object.unlessEmpty("gaps", problems.map(\.gapJSON))
-        return .object(object)
+    private func second(_ text: String?, _ flag: String, _ rule: FloatingPointRoundingRule) throws(CommandError)
+        -> Int64
+    {
+        guard let text else { return 0 }
+        guard let time = PastTime.parse(text, now: Date().timeIntervalSince1970).flatMap(Timestamp.parse) else {
+            throw .badArguments("\(flag) takes a time such as 1h, 10:30, 2026-01-31 or 2026-01-31T10:30:00Z")
+        }
+        return max(1, Int64(time.rounded(rule)))
     }
 
-    private static func time(_ milliseconds: Int64) -> String { Timestamp.rfc3339(Double(milliseconds) / 1000) ?? "" }
+    // MARK: Sources
+
+    /// A member examines only so many changes in one call, so a filter can take several.
+    private func stored(_ request: Moonraftpb_HistoryRequest, _ session: Session) async throws(CommandError)
+        -> Moonraftpb_HistoryResponse
+    {
+        var response: Moonraftpb_HistoryResponse = try await session.call(.history, request)
+        while response.more, response.versions.count < request.limit {
+            let newer = response.versions
+            response = try await session.call(.history, request.following(response))
+            response.versions = newer + response.versions
+        }
+        response.keepNewest(Int(request.limit))
+        return response
+    }
+
+    /// These are ordinary reads, so permissions and plugins apply to the values.
+    private func addValues(to response: inout Moonraftpb_HistoryResponse, _ session: Session) async throws(CommandError)
+    {
+        func pair(_ key: Data, at revision: Int64) async throws(CommandError) -> Mvccpb_KeyValue? {
+            let request = Etcdserverpb_RangeRequest.with {
+                $0.key = key
+                $0.revision = revision
+            }
+            let found: Etcdserverpb_RangeResponse = try await session.call(.range, request)
+            return found.kvs.first
+        }
+        for (position, version) in response.versions.enumerated() {
+            let new = try await pair(version.key, at: max(version.revision, response.compactRevision))
+            if let new { response.versions[position].value = new.value }
+            if new?.version == 1 {
+                response.versions[position].previousValue = Data()
+            } else if version.revision > response.compactRevision {
+                let old = try await pair(version.key, at: version.revision - 1)
+                response.versions[position].previousValue = old?.value ?? Data()
+            }
+        }
+    }
+
+    /// Up to its compaction, the cluster has only the last version of each key.
+    private func continueInArchive(_ request: Moonraftpb_HistoryRequest, _ response: inout Moonraftpb_HistoryResponse)
+        async throws(CommandError)
+    {
+        let compacted = response.compactRevision
+        guard response.isCompacted || response.versions.last.map({ $0.revision <= compacted }) == true else { return }
+        var request = request
+        if request.before == 0 || request.before > compacted {
+            request.before = compacted + 1
+            request.beforeSub = 0
+        }
+        let words = ["history", "--request=\(Base64.encode(request.encoded))"] + (diff ? ["--values"] : [])
+        let bytes = try await archive.read(words, for: "history")
+        guard var merged = try? Moonraftpb_HistoryResponse(serializedBytes: bytes) else {
+            throw CommandError(.error, "the history of the archive cannot be read")
+        }
+        try archive.check(cluster: merged.header.clusterID, is: response.header.clusterID)
+        // The archive may not have the last seconds yet.
+        let archived = Set(merged.versions.map { [$0.revision, $0.sub] })
+        let own = response.versions.filter { version in
+            !archived.contains([version.revision, version.sub])
+                && (!merged.more || (version.revision, version.sub) > (merged.nextBefore, merged.nextBeforeSub))
+        }
+        merged.versions = (own + merged.versions).sorted { ($0.revision, $0.sub) > ($1.revision, $1.sub) }
+        merged.header = response.header
+        merged.keepNewest(Int(request.limit))
+        response = merged
+    }
 }

@@ -36,17 +36,7 @@ struct UndoCommand: ClientCommand {
     @Option(
         help: ArgumentHelp("Only keys that match this pattern of the shell. Can be repeated.", valueName: "pattern"))
     var match: [String] = []
-    @Option(
-        help: ArgumentHelp("Take the old keys from an archive or a backup file.", valueName: "archive"),
-        completion: .file())
-    var from: String?
-    @Option(
-        help: ArgumentHelp("A file with secret keys of age for --from. Can be repeated.", valueName: "file"),
-        completion: .file())
-    var identity: [String] = []
-    @Option(help: ArgumentHelp("The history to use, if the archive has several.", valueName: "id")) var history: String?
-    @Flag(help: "Accept an archive with another cluster id, such as that from before a restore.") var otherCluster =
-        false
+    @OptionGroup var archive: ArchiveFlags
     @Flag(help: "Also restore the keys whose lease is gone. They become permanent.") var withoutLeases = false
     @Flag(help: "Also undo the keys whose lease is alive. A lock can then get two holders.") var liveLeases = false
     @Option(help: ArgumentHelp("Write at most so many keys in a second.", valueName: "keys")) var rate: Int?
@@ -59,24 +49,18 @@ struct UndoCommand: ClientCommand {
     @OptionGroup(title: "Global options") var global: GlobalFlags
 
     func run() async throws(CommandError) {
-        guard let point = RestorePoint(to, now: Date().timeIntervalSince1970), point != .newest || from != nil else {
+        guard let point = RestorePoint(to, now: Date().timeIntervalSince1970), point != .newest || archive.from != nil
+        else {
             throw .badArguments("--to cannot be \"\(to)\". \(RestorePoint.forms)")
         }
-        guard from != nil || (identity.isEmpty && history == nil) else {
-            throw .badArguments("--identity and --history need --from")
-        }
+        try archive.check()
         guard rate ?? 1 > 0, previewedAt ?? 1 > 0 else {
             throw .badArguments("--rate and --previewed-at must be at least 1")
         }
         let session = try Session(self, printing: nil)
         let then = try await oldKeys(at: point, session)
         let now = try await keys(at: 0, session, ifCompacted: "Run the command again.")
-        guard [0, now.header.clusterID].contains(then.header.clusterID) || otherCluster else {
-            throw CommandError(
-                .error,
-                "the archive is that of cluster \(then.header.clusterID.hexadecimal), but this is cluster \(now.header.clusterID.hexadecimal)",
-                hint: "If that is intended, add --other-cluster.")
-        }
+        try archive.check(cluster: then.header.clusterID, is: now.header.clusterID)
         let previewRevision = previewedAt ?? now.header.revision
         let previewed = try await previewedKeys(session) ?? now.kvs
         var derived = await DerivedKeyFilter(session, askingAbout: range.key)
@@ -120,7 +104,7 @@ struct UndoCommand: ClientCommand {
         -> Etcdserverpb_RangeResponse
     {
         let advice = "Name the archive of backups, or a backup file, with --from."
-        if let from { return try await archivedKeys(at: point, in: from) }
+        if archive.from != nil { return try await archivedKeys(at: point) }
         guard case .time(let second) = point else {
             guard case .revision(let revision) = point else { throw .badArguments("--to needs a time or a revision") }
             return try await keys(at: revision, session, ifCompacted: advice)
@@ -173,14 +157,13 @@ struct UndoCommand: ClientCommand {
 
     private static var currentSecond: Int64 { Int64(Date().timeIntervalSince1970) }
 
-    private func archivedKeys(at point: RestorePoint, in archive: String) async throws(CommandError)
+    private func archivedKeys(at point: RestorePoint) async throws(CommandError)
         -> Etcdserverpb_RangeResponse
     {
         let options =
             ["--to=\(point)"] + (prefix.bytes.isEmpty ? [] : ["--prefix=\(Base64.encode(prefix.bytes))"])
-            + match.map { "--match=\($0)" } + identity.map { "--identity=\($0)" }
-            + (history.map { ["--history=\($0)"] } ?? [])
-        let bytes = try await ServerProgram.output(of: ["backup", "keys"] + options + [archive], for: "undo --from")
+            + match.map { "--match=\($0)" }
+        let bytes = try await archive.read(["keys"] + options, for: "undo")
         guard let response = try? Etcdserverpb_RangeResponse(serializedBytes: bytes), response.hasHeader else {
             throw CommandError(.error, "the keys of the archive cannot be read; choose a longer prefix")
         }

@@ -20,7 +20,7 @@ package enum PolicyChange: Sendable {
 /// Creates the node's own records. All threads share it; the plugin thread writes the records.
 package final class NodeAudit: Sendable {
     private let node: Node
-    private let startID: String
+    let startID: String
     private let number = Atomic<UInt64>(0)
     private let tally = Mutex(UnauthenticatedTally())
     /// The latest activations that clients of this member asked for. The replicated state does not name the client.
@@ -73,6 +73,9 @@ package final class NodeAudit: Sendable {
         if lost > 0 { records.append(record(.summary, "lost records", [("count", .integer(Int64(clamping: lost)))])) }
         return records
     }
+
+    /// Says that an unknown number of records is lost. Those of changed keys follow it as rebuilt ones.
+    func gap(because reason: String) -> AuditRecord { record(.summary, "lost records", [("reason", .string(reason))]) }
 
     // MARK: Changes of members and users
 

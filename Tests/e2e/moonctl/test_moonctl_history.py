@@ -1,0 +1,106 @@
+"""`moonctl history` says who has changed a key, when, and from what to what."""
+
+import json
+import time
+from datetime import UTC, datetime
+
+import pytest
+
+from accounts import FLAGS, add_user, switch_on
+from archives import age_key, await_revision
+from authors import ctl, history
+from harness import Server, eventually, put_op
+
+pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(180)]
+
+RULES = """
+declare { writes = { "/copies/" } }
+rule.mutate("/copied/", function(change) kv.put("/copies" .. change.key, change.cause) end)
+"""
+
+
+@pytest.fixture(scope="module")
+def member(tmp_path_factory, binary):
+    directory = tmp_path_factory.mktemp("history")
+    flags = ["--backup.folder", str(directory / "archive"), "--backup.recipients", age_key(directory / "key"),
+             "--history.author-roles", "auditor"]
+    made = Server(directory, flags=[*FLAGS, *flags]).start()
+    with made.client() as client:
+        for user in ("ann", "auditor"):
+            add_user(client, user, ("READWRITE", b"/", b"0"))
+        switch_on(client)
+        made.root = client
+        yield made
+    made.stop()
+
+
+def listed(member, *arguments, field="revision"):
+    return [version[field] for version in history(member, *arguments, user="root")]
+
+
+def test_a_diff_shows_the_lines_that_each_author_has_changed(member):
+    ctl(member, "put", "/diff", "a\nb\nc", user="ann")
+    ctl(member, "put", "/diff", "a\nB\nc", user="root")
+    ctl(member, "del", "/diff", user="ann")
+    lines = ctl(member, "history", "/diff", "--diff", user="root").stdout.splitlines()[1:]
+    assert [line.split()[-2] if line[0].isdigit() else line[4:] for line in lines if "@@" not in line] \
+        == ["ann", "-a", "-B", "-c", "root", " a", "-b", "+B", " c", "ann", "+a", "+b", "+c"]
+
+
+def test_only_administrators_and_the_named_roles_see_authors(member):
+    ctl(member, "put", "/seen", "1", user="ann")
+    assert [history(member, "/seen", user=user)[0]["user"] for user in ("root", "auditor", "ann")] == ["ann", "ann", ""]
+    assert b"ann" not in ctl(member, "history", "/seen", "-w", "protobuf", user="ann", text=False).stdout
+    assert "author-roles" in ctl(member, "history", "/seen", "--by=ann", user="ann", check=False).stderr
+    assert "permission denied" in ctl(member, "history", "", "--prefix", user="auditor", check=False).stderr
+
+
+def test_filters_and_pages_select_each_change_once(member):
+    early = member.root.txn(success=[put_op(b"/f/%d" % number) for number in range(5)]).header.revision
+    second = int(time.time()) + 1
+    eventually(lambda: time.time() > second + 0.05)
+    late = json.loads(ctl(member, "put", "/f/2", "x", "-w", "json", user="ann").stdout)["header"]["revision"]
+    member.root.put(b"/g")
+    moment = datetime.fromtimestamp(second, UTC).isoformat()
+    assert listed(member, "/f/", "--prefix", "--limit=2", field="key") == ["/f/%d" % number for number in (2, 4, 3, 2, 1, 0)]
+    assert listed(member, "/f/", "--prefix", "--since", moment) == listed(member, "/f/", "--prefix", "--by=ann") == [late]
+    assert listed(member, "/f/2", "--until", moment) == listed(member, "/f/2", "--by=root") == [early]
+    assert "No change was found" in ctl(member, "history", "/f/2", "--by=nobody", user="root").stdout
+    for mistake in ("--since=yesterday", "--before=1.x", "--identity=key"):
+        assert mistake.split("=")[0] in ctl(member, "history", "/f/2", mistake, user="root", check=False).stderr
+
+
+def test_the_cause_tells_clients_plugins_and_leases_apart(member, tmp_path):
+    (tmp_path / "copier.lua").write_text(RULES)
+    ctl(member, "plugin", "apply", tmp_path / "copier.lua", user="root")
+    revoked, expired = (member.root.call("Lease.LeaseGrant", TTL=seconds).ID for seconds in (60, 2))
+    member.root.put(b"/copied/k", lease=revoked)
+    member.root.call("Lease.LeaseRevoke", ID=revoked)
+    member.root.put(b"/copied/k", lease=expired)
+    eventually(lambda: len(listed(member, "/copied/k")) == 4, 20)
+
+    def authors(key):
+        return [(each["cause"], each["plugin"], each["user"]) for each in history(member, key, user="root")]
+    assert authors("/copied/k") == [("lease", "", ""), ("client", "", "root"), ("lease", "", "root"), ("client", "", "root")]
+    assert authors("/copies/copied/k") == [("plugin", "copier", user) for user in ("", "root", "root", "root")]
+
+
+def test_it_says_where_the_history_ends_and_continues_in_the_archive(member):
+    revisions = []
+    for number in range(6):
+        ctl(member, "put", "/old", str(number), user=["ann", "root"][number % 2])
+        revisions.insert(0, member.root.revision())
+        if number % 2:
+            member.root.compact(member.root.put(b"/beside").header.revision, physical=True)
+    assert listed(member, "/old") == revisions[:1]
+    assert "compacted at revision" in ctl(member, "history", "/old", user="root").stdout
+
+    await_revision(member.root.revision(), member.directory / "archive")
+    archive = ["--from", member.directory / "archive", "--identity", member.directory / "key"]
+    versions = history(member, "/old", "--diff", "--limit=4", *archive, user="root")
+    assert [(each["revision"], each["user"], each["previous_value"], each["value"]) for each in versions] \
+        == list(zip(revisions, ["root", "ann"] * 3, ["4", "3", "2", "1", "0", ""], "543210"))
+    assert listed(member, "/old", "--by=ann", *archive) == revisions[1::2]
+    done = ctl(member, "history", "/old", *archive, user="root")
+    assert "compacted" not in done.stdout and "Searching the archive" in done.stderr
+    assert "--identity" in ctl(member, "history", "/old", *archive[:2], user="root", check=False).stderr
