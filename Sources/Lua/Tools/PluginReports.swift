@@ -111,6 +111,7 @@ package enum PluginReports {
             if chain.firstSequence > 1 { text += "records 1 to \(chain.firstSequence - 1) are not in these files\n" }
             text += signatures(chain, areChecked: !signers.isEmpty)
         }
+        if report.losses > 0 { text += "gaps that the records report as \"lost records\": \(report.losses)\n" }
         if report.repeats > 0 { text += "repeated records: \(report.repeats)\n" }
         if report.otherLines > 0 { text += "lines without a record: \(report.otherLines)\n" }
         if !report.addedFields.isEmpty {

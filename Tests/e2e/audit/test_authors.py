@@ -135,7 +135,7 @@ def test_a_crash_leaves_no_acknowledged_write_without_a_record(start):
     records, gaps = audit(member, "--prefix=/k/")
     assert keys <= written_keys(records) and len({record["id"] for record in records}) == len(records)
     assert all("uncleanly" in gap["message"] for gap in gaps)
-    run([SERVER_BINARY, "audit", "verify", file])
+    assert '"lost records": 3' in run([SERVER_BINARY, "audit", "verify", file]).stdout
 
     member.stop()
     member.start()

@@ -22,6 +22,8 @@ package struct ChainVerifier {
         package var repeats = 0
         /// Lines without a record.
         package var otherLines = 0
+        /// Notices of records that never reached the chain, which therefore cannot show their loss.
+        package var losses = 0
         /// Fields that something has added to records. No hash covers them.
         package var addedFields: Set<String> = []
 
@@ -133,7 +135,9 @@ package struct ChainVerifier {
             if CheckpointSigner.isCheckpoint(record.line) {
                 checkpointTimes[hash] = try time(ofCheckpoint: record)
             } else {
-                origin = origins.insert(Self.origin(of: record.line)).memberAfterInsert
+                let fields = try? JSONValue.parse(record.line, .lenient)
+                origin = origins.insert(fields.map(Self.origin) ?? "").memberAfterInsert
+                if fields?["rpc"]?.string == "summary", fields?["name"]?.string == "lost records" { report.losses += 1 }
             }
             report.addedFields.formUnion(record.addedFields.prefix(Self.maxAddedFields - report.addedFields.count))
             entries.append(
@@ -144,8 +148,8 @@ package struct ChainVerifier {
     }
 
     /// Empty unless the line is an audit record. In other lines of plugins, these fields can mean anything.
-    private static func origin(of line: [UInt8]) -> String {
-        guard let record = try? JSONValue.parse(line, .lenient), record["stage"] != nil else { return "" }
+    private static func origin(of record: JSONValue) -> String {
+        guard record["stage"] != nil else { return "" }
         return ["cluster", "member", "sink"].compactMap { name in record[name]?.string.map { "\(name) \($0)" } }
             .joined(separator: ", ")
     }

@@ -91,7 +91,7 @@ extension PluginUnderTest {
         if let own = loop.records.last(where: { $0.pluginID == set.plugins[0].id }) {
             note(own.hook, loop.lastStatistics(0))
         }
-        try observe(execution.applied)
+        try observe(execution.applied, by: identity)
         let fields = Self.fields(of: execution.decision, execution.run.decidingRecord, execution.run.request)
         return (fields, execution.decision.isAllowed ? execution.run : nil)
     }
