@@ -36,7 +36,7 @@ HAND_WRITTEN_PROTOBUF = {
         RequestOps+Transactions AuditTrail+Effects KeepAliveStream LeaseService ProcedureService PolicyStoreView
         PreconditionFunctions RequestClassifier""",
     "every record of a database passes here, without a copy": """
-        AuthoredRecord ImportStep RecordBatch SourceChanges RangeStreamCall SnapshotWorker""",
+        AuthoredRecord EtcdAuthors ImportStep RecordBatch SourceChanges RangeStreamCall SnapshotWorker""",
     "it must decode the client's bytes exactly as a real write does": "DryRunCall",
     "it converts a message that has not arrived as a whole": "PartialJSON",
     "it reads messages that no longer exist, and all members must write the same bytes": "Core/Upgrade/",

@@ -78,7 +78,8 @@ final class InMemoryReader: RecordReader {
     func get(_ revision: Revision) -> UnsafeRawBufferPointer? {
         reads += 1
         let position = lowerBound(revision)
-        guard let snapshot, position < snapshot.count, snapshot[position].revision == revision
+        guard let snapshot, position < snapshot.count, snapshot[position].revision == revision,
+            !snapshot[position].isTombstone
         else { return nil }
         return lend(snapshot[position])
     }

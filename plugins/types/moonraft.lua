@@ -22,10 +22,10 @@
 ---@alias moonraft.kind "put"|"range"|"delete_range"|"compare"|"watch"|"lease_key"
 ---@alias moonraft.identity {user: string, roles: string[]?, claims: table<string, any>?, expires: number?, cache: number?, session: string?, external: boolean?, bearer: boolean?, unprivileged: boolean?}
 ---@alias moonraft.plugin {id: string, name: string, version: string, member: string, vm: "request"|"worker"|"events"}
----@alias moonraft.change {key: string, old: moonraft.side?, new: moonraft.side?, author: moonraft.id, cause: "client"|"plugin"|"lease"|"unknown", revision: integer?}
+---@alias moonraft.change {key: string, old: moonraft.side?, new: moonraft.side?, author: moonraft.id, cause: "client"|"plugin"|"lease"|"unknown", revision: integer?, id: string?}
 ---@alias moonraft.side {value: string, json: any, lease: integer}
 ---@alias moonraft.kv {key: string, value: string, create_revision: integer, mod_revision: integer, version: integer, lease: integer}
----@alias moonraft.event {key: string?, value: string?, create_revision: integer?, mod_revision: integer?, version: integer?, lease: integer?, type: string, id: string, revision: integer, sub: integer, time: number, source: string, cause: string?, reason: string?, author: string?, fields: table?}
+---@alias moonraft.event {key: string?, value: string?, create_revision: integer?, mod_revision: integer?, version: integer?, lease: integer?, type: string, id: string, revision: integer, sub: integer, time: number, source: string, cause: string?, reason: string?, author: string?, user: string?, request_id: string?, fields: table?, old: {value: string?, lease: integer?, revision: integer?, compacted: boolean?}?}
 ---@alias moonraft.run {time: number, step: integer, cursor: string?, version: string?}
 ---@alias moonraft.job_run {time: number, step: integer, cursor: string?, version: string?, args: any, previous_version: string?, missed: {revision: integer, lease: integer}?}
 ---@alias moonraft.kubernetes_object {api_version: string, kind: string, name: string?, namespace: string?, uid: string?, labels: table<string, string>, annotations: table<string, string>, encoding: "protobuf"|"json"}
@@ -204,6 +204,11 @@ function hook.records(rec) end
 ---May be called in on_event.
 ---@param batch moonraft.event[]
 function hook.changes(batch) end
+
+---Each event of a key that existed before also has `old`, for `on_event` and for `sink:changes`.
+---
+---May be called in init.
+function hook.old_values() end
 
 ---Only the roles of the cluster restrict the `external` callers of authn, so authentication must be on.
 ---
@@ -1103,6 +1108,7 @@ function cred:metadata(name) end
 ---@field allowed boolean
 ---@field code integer
 ---@field message string?
+---@field rebuilt boolean
 ---@field branch "success"|"failure"?
 ---@field deleted integer
 ---@field result_revision integer

@@ -39,6 +39,13 @@ package struct Author: Sendable, Equatable {
         user = String(decoding: stored.suffix(reader.remainingCount), as: UTF8.self)
     }
 
+    /// What is stored of a user's name: whole characters only.
+    package static func cut(_ name: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
+        guard name.count > maxUserBytes else { return name }
+        let end = name[...maxUserBytes].lastIndex { !UTF8.isContinuation($0) } ?? 0
+        return UnsafeRawBufferPointer(rebasing: name[..<end])
+    }
+
     package static func stored(_ reason: EventReason, plugin: String = "", signature: UnsafeRawBufferPointer) -> [UInt8]
     {
         let signature = UnsafeRawBufferPointer(rebasing: signature.prefix(maxPartBytes))
@@ -73,7 +80,7 @@ package struct Signer {
     package func signature(request number: UInt64, user: String) -> [UInt8] {
         var user = user
         return user.withUTF8 { name in
-            let name = UnsafeRawBufferPointer(rebasing: UnsafeRawBufferPointer(name).prefix(Author.maxUserBytes))
+            let name = Author.cut(UnsafeRawBufferPointer(name))
             return RawCursor.array(count: head.count &+ varintSize(number) &+ name.count) { cursor in
                 head.bytes.withUnsafeBytes { cursor.raw($0) }
                 cursor.varint(number)

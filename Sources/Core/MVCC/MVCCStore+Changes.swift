@@ -6,6 +6,7 @@ import MoonraftKVCodec
 package struct PastChange: Equatable, Sendable {
     package var key: [UInt8]
     package var version: KeyVersion
+    package var isCreation: Bool
     package var author: Author
 }
 
@@ -27,17 +28,24 @@ extension MVCCStore {
             if reader.isCold { reader.prefetch(chunk.map(\.revision), waits: true) }
             try withSnapshot(reader: reader) { snapshot throws(MVCCError) in
                 try pinned.checkEpoch()
-                for version in chunk {
-                    guard let record = snapshot.record(at: version.revision), let view = try? KeyValueView(record)
-                    else {
-                        throw .corruptRecord(version.revision)
-                    }
-                    let author = Author(stored: author(ofVisited: version.revision, reader))
-                    changes.append(PastChange(key: Array(view.key), version: version, author: author))
-                }
+                for version in chunk { changes.append(try change(version, &snapshot.session)) }
             }
         }
         return changes
+    }
+
+    private func change(_ version: KeyVersion, _ session: inout ReaderSession) throws(MVCCError) -> PastChange {
+        var change: PastChange?
+        let reader = session.reader
+        // Only a scan finds a tombstone.
+        try scanRecords(from: version.revision, valuesOf: { _ in false }, &session) { revision, _, record in
+            guard revision == version.revision, let view = try? KeyValueView(record) else { return false }
+            let author = Author(stored: author(ofVisited: revision, reader))
+            change = PastChange(key: Array(view.key), version: version, isCreation: view.version == 1, author: author)
+            return false
+        }
+        guard let change else { throw .corruptRecord(version.revision) }
+        return change
     }
 
     /// The record of a key as a read at this revision finds it; nil if the key did not exist then.

@@ -8,8 +8,8 @@ package protocol RecordReader: AnyObject {
     /// Starts or renews a read transaction. Always called while the store's lock is held, so a record that has been
     /// released from the record buffer is visible here.
     func begin()
-    /// The record at exactly this revision; nil when it is missing or damaged. It is valid until the next record is read, or
-    /// `end()`. So are the records of a scan.
+    /// The record at exactly this revision; nil when it is missing, damaged or a tombstone. It is valid until the next record is
+    /// read, or `end()`. So are the records of a scan.
     func get(_ revision: Revision) -> UnsafeRawBufferPointer?
     /// Visits records with a revision >= `from` in ascending order, until `body` returns false.
     ///

@@ -188,7 +188,9 @@ package final class BackupFile {
             try copyData(to: BackendFiles.data(directory))
             try migrate(in: directory, configuration)
         case .bolt:
-            try Backend(path: directory, configuration: configuration).fill { add throws(BackendFileError) in
+            var authors = try EtcdAuthors(BoltFile(self))
+            let backend = try Backend(path: directory, configuration: configuration)
+            try backend.fill(author: { authors.author(of: $0) }) { add throws(BackendFileError) in
                 _ = try EtcdImport.read(BoltFile(self), add)
             }
         }

@@ -63,7 +63,8 @@ struct AuditMatcher {
         if let id = query.id.map(Self.escaped) {
             marks = [id + Array("\",\"stage\"".utf8)]
         } else if let user = query.user.map(Self.escaped), !user.isEmpty {
-            marks = [field("user", user)]
+            marks =
+                [field("user", user)] + (user.starts(with: "CN=".utf8) ? [field("certificate", Array(user[3...]))] : [])
         } else if let address = query.address.map(Self.escaped) {
             marks = [address]
         } else if let plugin = query.plugin.map(Self.escaped) {
@@ -100,13 +101,11 @@ struct AuditMatcher {
         guard !CheckpointSigner.isCheckpoint(line), isInTime(line) else { return false }
         if !hasFieldConditions { return true }
         if query.isWrite, !mayWrite(line) { return false }
-        guard let record = try? JSONValue.parse(Array(line), .lenient)
-        else { return false }
+        guard let record = try? JSONValue.parse(Array(line), .lenient) else { return false }
         if query.findsLosses, Self.isLoss(record) { return true }
         if query.isWrite, !Self.isWrite(record) { return false }
         if let id = query.id, !Self.hasID(record, id) { return false }
-        // Names are compared as bytes, because Swift's strings compare by Unicode canonical equivalence.
-        if let user = query.user, !(record["user"]?.string ?? "").utf8.elementsEqual(user.utf8) { return false }
+        if let user = query.user, !Self.isOf(record, user) { return false }
         if let address = query.address, !Self.isFrom(record, address) { return false }
         if let rpc = query.rpc, record["rpc"]?.string != rpc { return false }
         if let plugin = query.plugin, !Self.isDenied(record, by: plugin) { return false }
@@ -125,6 +124,12 @@ struct AuditMatcher {
         timeField.first(in: line, from: 0).map {
             line[($0 + Self.timeKey.count)...].prefix { $0 != UInt8(ascii: "\"") }
         }
+    }
+
+    /// Names are compared as bytes, because Swift's strings compare by Unicode canonical equivalence.
+    private static func isOf(_ record: JSONValue, _ user: String) -> Bool {
+        [record["user"]?.string ?? "", record["certificate"]?.string.map { "CN=" + $0 }]
+            .contains { $0?.utf8.elementsEqual(user.utf8) == true }
     }
 
     private static func isLoss(_ record: JSONValue) -> Bool {
@@ -146,7 +151,7 @@ struct AuditMatcher {
         case "summary": return isLoss(record)
         case "txn":
             // The level of a record can hide its writes, but not that it was proposed.
-            if ["index", "outcome", "writes_omitted"].contains(where: { record[$0] != nil }) { return true }
+            if ["index", "outcome", "rebuilt", "writes_omitted"].contains(where: { record[$0] != nil }) { return true }
             guard record["ops"] != nil else { return record["allowed"]?.boolean == false }
             return ["ops", "skipped"].flatMap { record[$0]?.items ?? [] }
                 .contains { writeCalls.contains($0["kind"]?.string ?? "") }

@@ -40,11 +40,20 @@ package struct AuditView {
         return rows.enumerated().sorted { ($0.element.time, $0.offset) < ($1.element.time, $1.offset) }.map(\.element)
     }
 
+    /// A rebuilt record has only the second of its write. This puts it in its place among the other writes.
+    package static func inOrderOfWrites(_ rows: [Row]) -> [Row] {
+        func revision(_ row: Row) -> Int64 { row.record["revision"]?.integer ?? 0 }
+        guard rows.contains(where: { $0.record["rebuilt"] != nil }) else { return rows }
+        var writes = rows.filter { revision($0) > 0 }.sorted { revision($0) < revision($1) }[...]
+        return rows.map { revision($0) > 0 ? writes.removeFirst() : $0 }
+    }
+
     // MARK: - One line
 
     package static func line(_ row: Row) -> String {
         let record = row.record
-        let time = String(row.time.prefix(23)).replacing("T", with: " ") + "Z"
+        let known = record["rebuilt"] == nil ? row.time.prefix(23) : row.time.prefix(20) + "???"
+        let time = String(known).replacing("T", with: " ") + "Z"
         let result = outcome(record)
         let outcome = result + String(repeating: " ", count: 7 - result.count)
         var parts: [String] = [time, outcome, who(record), call(record)]

@@ -82,7 +82,8 @@ struct AuditService: Sendable {
     private func gap(notice row: AuditView.Row) -> Moonraftpb_MemberProblem? {
         guard AuditView.isGap(row.record), let reason = row.record["details"]?["reason"]?.string else { return nil }
         var gap = member.problem("\(reason), so the last reads, rejections and changes of users may have no record")
-        if let end = row.id.firstIndex(of: "/") { gap.member = String(row.id[..<end]) }
+        gap.member = row.record["details"]?["member"]?.string ?? gap.member
+        gap.since = row.record["details"]?["since"]?.string ?? ""
         gap.until = row.time
         gap.lasting = true
         return gap

@@ -85,7 +85,9 @@ struct HistoryAudit: Sendable {
         var next = revisions.lowerBound
         while next <= revisions.upperBound {
             next = try source.read(next...revisions.upperBound, where: isInGap) { record in
-                guard query.user.map({ $0 == record.identity.user }) != false else { return }
+                guard query.user.map([record.identity.user, record.identity.authorName].contains) != false else {
+                    return
+                }
                 if let line = lines.line(of: record), search.matches(line) { found.append(line) }
             }
         }

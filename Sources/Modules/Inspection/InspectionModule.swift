@@ -48,12 +48,15 @@ extension Method {
 }
 
 struct HistorySection: SettingsSection {
+    var summary: String { "Who may see what in the history of keys." }
+
     let authorRoles = Setting.strings(
         "history.author-roles",
         """
         Roles that see the authors in the history of the keys that they may read, as administrators do. "*" stands for \
         every reader.
-        """)
+        """
+    ).belonging(to: .cluster, .live)
 }
 
 /// Calls with which operators look into a cluster: its keys, its audit records, its plugins, and what its clients hold.

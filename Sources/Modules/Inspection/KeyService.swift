@@ -21,13 +21,13 @@ final class KeyService: Sendable {
     static let maxUsageNodes = 100_000.0
 
     private let rangeThread: RangeThread
-    private let authorRoles: Set<String>
+    private let settings: MemberSettings
     /// By event loop.
     private let measurements = Mutex([Int: Int]())
 
     init(_ member: MemberHandle) {
         rangeThread = member.api.rangeThread
-        authorRoles = Set(member.settings.configuration[HistorySection()].authorRoles)
+        settings = member.settings
     }
 
     /// Admits a request as a range without values. `body` gets that range as the plugins have left it.
@@ -82,6 +82,7 @@ final class KeyService: Sendable {
     }
 
     private func seesAuthors(_ request: Request) -> Bool {
+        let authorRoles = Set(settings.configuration[HistorySection()].authorRoles)
         if authorRoles.contains("*") || request.isFromAdministrator { return true }
         let identity = try? request.path.gate?.identity(admitted: request.call, request.user).get()
         return !authorRoles.isDisjoint(with: identity?.roles ?? [])

@@ -108,7 +108,7 @@ struct AuditQueryCommand: ParsableCommand {
                 for line in found.suffix(maximum) { line.withUnsafeBytes(output.add) }
             } else {
                 let rows = AuditView.rows(found)
-                for row in rows.suffix(maximum) {
+                for row in AuditView.inOrderOfWrites(Array(rows.suffix(maximum))) {
                     output.add(query.id == nil ? AuditView.line(row) + "\n" : AuditView.details(row))
                 }
                 if last == nil && (isCut || rows.count > maximum) {

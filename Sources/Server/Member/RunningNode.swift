@@ -33,6 +33,7 @@ package final class RunningNode {
     private let eventLogger: EventLogger
     private let loaded: LoadedConfiguration
     private let policy: PolicyEngine
+    private let auditReports = AuditReports()
     private let plugins: LoadedPlugins
     private let sharedPlugins: SharedPlugins
     private let reloader: Reloader
@@ -93,7 +94,6 @@ package final class RunningNode {
         memberSettings = MemberSettings(loaded, node)
         let agreement = PluginAgreement(plugins.set, logger: logger)
         let feeds = SharedFeeds()
-        let auditReports = AuditReports()
         peers = try PeerWiring(
             node: node, settings: loaded, topics: [agreement, feeds, auditReports, plugins.environment.rates],
             tls: peerTLS)
@@ -332,6 +332,7 @@ package final class RunningNode {
     /// - Returns: what the data directory holds; nil if it is damaged.
     func stop(because cause: String) throws -> LineageSummary? {
         modules.processEnds(.shutdownBegins(cause: cause, isEvicted: eviction != nil))
+        auditReports.leave()
         try server.drain()
         modules.stop()
         tls?.stop()

@@ -48,8 +48,11 @@ package struct HistorySearch: Sendable {
     }
 
     private func isByWantedUser(_ change: PastChange) -> Bool {
+        guard wanted.hasUser else { return true }
         // As bytes, because Swift's strings compare by Unicode canonical equivalence.
-        !wanted.hasUser || change.author.user?.utf8.elementsEqual(wanted.user.utf8) == true
+        return Array(wanted.user.utf8).withUnsafeBytes {
+            change.author.user?.utf8.elementsEqual(Author.cut($0)) == true
+        }
     }
 
     private func isInTime(_ version: Moonraftpb_KeyVersion) -> Bool {
@@ -62,6 +65,7 @@ package struct HistorySearch: Sendable {
             $0.key = Data(change.key)
             $0.revision = change.version.revision.main
             $0.sub = change.version.revision.sub
+            $0.created = change.isCreation
             $0.deleted = change.version.isTombstone
             $0.valueSize = Int64(change.version.valueLength)
             if let seconds = times.seconds(of: $0.revision) {

@@ -500,6 +500,9 @@ package nonisolated struct Moonraftpb_KeyVersion: Sendable {
   /// Clears the value of `previousValue`. Subsequent reads from it will return its default value.
   package mutating func clearPreviousValue() {self._previousValue = nil}
 
+  /// The key did not exist before.
+  package var created: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -1646,7 +1649,7 @@ nonisolated extension Moonraftpb_HistoryResponse: SwiftProtobuf.Message, SwiftPr
 
 nonisolated extension Moonraftpb_KeyVersion: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".KeyVersion"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}revision\0\u{1}deleted\0\u{3}value_size\0\u{1}earliest\0\u{1}latest\0\u{3}request_id\0\u{1}user\0\u{2}\u{2}plugin\0\u{1}cause\0\u{1}key\0\u{1}sub\0\u{1}value\0\u{3}previous_value\0\u{c}\u{8}\u{1}")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}revision\0\u{1}deleted\0\u{3}value_size\0\u{1}earliest\0\u{1}latest\0\u{3}request_id\0\u{1}user\0\u{2}\u{2}plugin\0\u{1}cause\0\u{1}key\0\u{1}sub\0\u{1}value\0\u{3}previous_value\0\u{1}created\0\u{c}\u{8}\u{1}")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1667,6 +1670,7 @@ nonisolated extension Moonraftpb_KeyVersion: SwiftProtobuf.Message, SwiftProtobu
       case 12: try { try decoder.decodeSingularInt64Field(value: &self.sub) }()
       case 13: try { try decoder.decodeSingularBytesField(value: &self._value) }()
       case 14: try { try decoder.decodeSingularBytesField(value: &self._previousValue) }()
+      case 15: try { try decoder.decodeSingularBoolField(value: &self.created) }()
       default: break
       }
     }
@@ -1716,6 +1720,9 @@ nonisolated extension Moonraftpb_KeyVersion: SwiftProtobuf.Message, SwiftProtobu
     try { if let v = self._previousValue {
       try visitor.visitSingularBytesField(value: v, fieldNumber: 14)
     } }()
+    if self.created != false {
+      try visitor.visitSingularBoolField(value: self.created, fieldNumber: 15)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1733,6 +1740,7 @@ nonisolated extension Moonraftpb_KeyVersion: SwiftProtobuf.Message, SwiftProtobu
     if lhs.sub != rhs.sub {return false}
     if lhs._value != rhs._value {return false}
     if lhs._previousValue != rhs._previousValue {return false}
+    if lhs.created != rhs.created {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

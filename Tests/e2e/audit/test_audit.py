@@ -243,7 +243,7 @@ def test_checkpoints_are_signed(tmp_path, binary):
     member.start()
     with member.client() as client:
         client.put(b"/after", b"v")
-        eventually(lambda: len(found("--prefix", "/after", path.parent)) == 2, 20)
+        eventually(lambda: len(found("--prefix", "/after", "--rpc", "put", path.parent)) == 2, 20)
     assert member.terminate() == 0
     done = verify(public)
     assert done.returncode == 0 and re.search(r"records hold, 1 to (\d+)\n(.*\n)*signed up to record \1 at", done.stdout), done

@@ -298,7 +298,12 @@ def test_a_collector_sees_a_gap_and_no_number_twice(tmp_path, binary):
             with member.client() as client:
                 for key in keys:
                     client.put(key.encode())
-            eventually(lambda: hook.events and hook.events[-1]["data"]["ops"][0]["key"] == keys[-1], 20)
+            eventually(lambda: keys[-1] in numbered().values(), 20)
+
+        def numbered():
+            records = [event["data"] for event in list(hook.events)]
+            assert len({record["seq"] for record in records}) == len({record["hash"] for record in records})
+            return {record["seq"]: record["ops"][0]["key"] for record in records if record["stage"] == "decided"}
 
         put("/a", "/unwanted", "/b")
         reload(member)
@@ -306,8 +311,9 @@ def test_a_collector_sees_a_gap_and_no_number_twice(tmp_path, binary):
         member.kill()
         member.start()
         put("/d")
-        assert {(event["data"]["seq"], event["data"]["ops"][0]["key"]) for event in hook.events} == {
-            (1, "/a"), (3, "/b"), (4, "/c"), (5, "/d")}
+        # The notice of the crash and the rebuilt records have numbers too.
+        *before, (number, key) = sorted(numbered().items())
+        assert before == [(1, "/a"), (3, "/b"), (4, "/c")] and number > 4 and key == "/d"
         member.stop()
 
 

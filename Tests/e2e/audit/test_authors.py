@@ -2,6 +2,7 @@
 
 import json
 import shutil
+import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
@@ -23,6 +24,10 @@ AUDIT = '[[plugin]]\nname = "audit-log"\n[plugin.config]\n'
 FEED = '[[plugin]]\nname = "change-feed"\n[plugin.config]\nold_values = true\nurl = "%s"\n'
 #: A debug build gets a smaller load.
 IS_FAST = "debug" not in str(SERVER_BINARY)
+PROCEDURE = """
+declare { writes = { "/full/" } }
+return { procedures = { write = function() kv.put("/full/called", "value") end } }
+"""
 USERS = ["ann", "bob", "cy", "dee", "eve"]
 
 
@@ -32,8 +37,8 @@ def configured(directory, bindings, settings=""):
     return config
 
 
-def cluster_with(directory, bindings):
-    return Cluster(directory, flags=[*FLAGS, *CHEAP_HASHES, "--config", str(configured(directory, bindings))], proxied=False)
+def cluster_with(directory, bindings, size=3):
+    return Cluster(directory, size, flags=[*FLAGS, *CHEAP_HASHES, "--config", str(configured(directory, bindings))], proxied=False)
 
 
 @pytest.fixture
@@ -102,7 +107,8 @@ def test_a_change_has_the_id_of_its_audit_record(start):
     assert "rebuilt" not in record and history(member, "/k")[0]["request_id"] == record["id"]
 
 
-def test_authors_survive_a_compaction_a_defragmentation_and_a_restore(start, tmp_path):
+@pytest.mark.parametrize("form", ["moonraft", "etcd"])
+def test_authors_survive_a_compaction_a_defragmentation_and_a_restore(start, tmp_path, form):
     member = start()
     with member.client() as root:
         add_user(root, "ann", ("READWRITE", b"/", b"0"))
@@ -110,15 +116,21 @@ def test_authors_survive_a_compaction_a_defragmentation_and_a_restore(start, tmp
         root.put(b"/k", b"first")
         ctl(member, "put", "/k", "words " * 1000, user="ann")
         root.compact(root.put(b"/other").header.revision, physical=True)
+        for first in range(0, 2_000, 100):
+            root.txn(success=[put_op(b"/many/%d" % number) for number in range(first, first + 100)])
+        root.delete(b"/many/", prefix_end(b"/many/"))
     ctl(member, "defrag", user="root")
-    ctl(member, "snapshot", "save", tmp_path / "backup", user="root")
+    ctl(member, "snapshot", "save", tmp_path / "backup", "--format", form, user="root")
     member.stop()
     shutil.rmtree(member.data)
-    run([SERVER_BINARY, "snapshot", "restore", tmp_path / "backup", "--data-dir", member.data, "--name", member.name,
+    run([SERVER_BINARY, "snapshot", "restore", tmp_path / "backup", "--bump-revision=0", "--data-dir", member.data, "--name", member.name,
          "--initial-cluster=%s=%s" % (member.name, member.peer_url), "--initial-advertise-peer-urls", member.peer_url])
     member.spawn()
     versions = eventually(lambda: ctl(member, "get", "/k", user="root", check=False).returncode == 0 and history(member, "/k", user="root"), 30)
     assert [version["user"] for version in versions] == ["ann"]
+    # These records, and above all the deletes, are no longer in memory.
+    versions = history(member, "/many/", "--prefix", "--limit=1000", user="root")
+    assert Counter((version["user"], version["deleted"]) for version in versions) == {("root", True): 2_000, ("root", False): 2_000}
 
 
 def test_a_crash_leaves_no_acknowledged_write_without_a_record(start):
@@ -144,20 +156,42 @@ def test_a_crash_leaves_no_acknowledged_write_without_a_record(start):
     assert len(audit(member, "--rpc=summary")[1]) == 3, "a clean stop is no gap"
 
 
-def test_a_rebuilt_record_shows_no_more_than_its_original(start):
+def test_a_member_that_returns_before_its_cluster_waits_with_the_rebuild(tmp_path, binary):
+    with cluster_with(tmp_path, AUDIT) as cluster:
+        cluster.start().wait_leader()
+        first = cluster.followers()[0]
+        others = [member for member in cluster.list() if member is not first]
+        first.client.put(b"/k")
+        for member in cluster.list():
+            member.kill()
+        file = first.data / "sinks/audit/audit.jsonl"
+        file.unlink(missing_ok=True)
+        first.spawn()
+        eventually(lambda: file.exists() and "lost records" in file.read_text(), 30)
+        # Nothing announces that its audit has gone on for some seconds without a leader.
+        time.sleep(2.5)
+        for member in others:
+            member.spawn()
+        eventually(lambda: b"/k" in written_keys(map(json.loads, file.read_text().split("\n")[:-1])), 30)
+
+
+def test_a_rebuilt_record_shows_no_more_than_its_original(start, tmp_path):
     member = start(AUDIT + """level = "full"
 hash_key = "a key of sixteen bytes"
 key_hash = ["/hashed/"]
-rules = [{ level = "none", prefixes = ["/none/"] }, { level = "metadata", prefixes = ["/metadata/"] }, { level = "keys", prefixes = ["/keys/"] }]
+rules = [{ level = "metadata", rpcs = ["call"] }, { level = "none", prefixes = ["/none/"] }, { level = "metadata", prefixes = ["/metadata/"] }, { level = "keys", prefixes = ["/keys/"] }]
 """, 'secret-prefixes = ["/secret/"]')
+    (tmp_path / "writer.lua").write_text(PROCEDURE)
+    ctl(member, "plugin", "apply", tmp_path / "writer.lua")
     for prefix in ("/none/", "/metadata/", "/keys/", "/hashed/", "/secret/", "/full/"):
         ctl(member, "put", prefix + "name", "value of " + prefix[1:-1])
     ctl(member, "del", "/full/name")
+    ctl(member, "call", "writer/write")
 
     def shown():
         return [(each["id"], each["rpc"], [{name: op[name] for name in op if name != "deleted"} for op in each.get("ops", [])], "rebuilt" in each)
-                for each in audit(member, "--writes")[0] if each["stage"] == "completed" and each["rpc"] != "summary"]
-    originals = eventually(lambda: len(found := shown()) == 6 and found)
+                for each in audit(member, "--writes")[0] if each["stage"] == "completed" and each["rpc"] in ("put", "delete_range", "txn", "call")]
+    originals = eventually(lambda: len(found := shown()) == 7 and found)
     eventually(lambda: has_noted_its_first_record(member))
     member.stop()
     shutil.rmtree(member.data / "sinks")
@@ -165,11 +199,11 @@ rules = [{ level = "none", prefixes = ["/none/"] }, { level = "metadata", prefix
     assert shown() == [(*original[:3], True) for original in originals]
 
 
-@pytest.mark.parametrize("is_leader", [False, True], ids=["follower", "leader"])
-def test_the_receiver_gets_the_records_that_a_lost_member_had_not_sent(tmp_path, webhook, is_leader):
+@pytest.mark.parametrize("case", ["follower", "leader", "the others restart"])
+def test_the_receiver_gets_the_records_that_a_lost_member_had_not_sent(tmp_path, webhook, case):
     with cluster_with(tmp_path, AUDIT + 'url = "%s"' % webhook.url) as cluster:
         leader = cluster.start().wait_leader()
-        lost = leader if is_leader else cluster.followers()[0]
+        lost = leader if case == "leader" else cluster.followers()[0]
         lost.client.put(b"/sent")
         eventually(lambda: b"/sent" in written_keys(received(webhook)))
         webhook.answer = lambda _: 503
@@ -178,9 +212,29 @@ def test_the_receiver_gets_the_records_that_a_lost_member_had_not_sent(tmp_path,
             lost.client.put(key)
         lost.kill()
         lost.wipe()
+        for member in cluster.serving() if case == "the others restart" else []:
+            assert member.terminate(60) == 0
+            member.spawn()
         webhook.answer = lambda _: 204
         eventually(lambda: keys <= written_keys(received(webhook)), 90)
-        assert [each for each in received(webhook) if each["rpc"] == "summary" and lost.name in each["details"]["reason"]]
+        assert gaps_at(webhook) == {lost.name}
+
+
+def gaps_at(webhook):
+    return {each["details"]["member"] for each in received(webhook) if each["rpc"] == "summary"}
+
+
+def test_a_member_that_stops_cleanly_leaves_no_gap(tmp_path, webhook):
+    with cluster_with(tmp_path, AUDIT + 'url = "%s"' % webhook.url, size=5) as cluster:
+        cluster.start().wait_leader()
+        stopped, killed = cluster.followers()[:2]
+        stopped.client.put(b"/first")
+        assert stopped.terminate(60) == 0
+        killed.client.put(b"/later")
+        # The leader notices the silence of this one after that of the first.
+        killed.kill()
+        eventually(lambda: killed.name in gaps_at(webhook), 90)
+        assert gaps_at(webhook) == {killed.name}
 
 
 def test_a_feed_gets_a_large_delete_whole_with_its_old_values_but_no_secret(start, webhook):

@@ -47,6 +47,15 @@ def test_a_diff_shows_the_lines_that_each_author_has_changed(member):
         == ["ann", "-a", "-B", "-c", "root", " a", "-b", "+B", " c", "ann", "+a", "+b", "+c"]
 
 
+@pytest.mark.parametrize("old, new", [("caf\u00e9".encode(), "cafe\u0301".encode()), (b"\xff", b"\\xff"), (b"a\n" * 20_000, b"b\n" * 20_000)],
+                         ids=["normal forms", "binary", "many lines"])
+def test_a_diff_shows_every_change_at_once(member, old, new):
+    member.root.put(b"/odd", old)
+    member.root.put(b"/odd", new)
+    lines = ctl(member, "history", "/odd", "--diff", "--limit=1", user="root").stdout.splitlines()[2:]
+    assert {line[4] for line in lines} == {"-", "+"}
+
+
 def test_only_administrators_and_the_named_roles_see_authors(member):
     ctl(member, "put", "/seen", "1", user="ann")
     assert [history(member, "/seen", user=user)[0]["user"] for user in ("root", "auditor", "ann")] == ["ann", "ann", ""]
@@ -98,8 +107,8 @@ def test_it_says_where_the_history_ends_and_continues_in_the_archive(member):
     await_revision(member.root.revision(), member.directory / "archive")
     archive = ["--from", member.directory / "archive", "--identity", member.directory / "key"]
     versions = history(member, "/old", "--diff", "--limit=4", *archive, user="root")
-    assert [(each["revision"], each["user"], each["previous_value"], each["value"]) for each in versions] \
-        == list(zip(revisions, ["root", "ann"] * 3, ["4", "3", "2", "1", "0", ""], "543210"))
+    assert [(each["revision"], each["user"], each.get("previous_value"), each["value"]) for each in versions] \
+        == list(zip(revisions, ["root", "ann"] * 3, ["4", "3", "2", "1", "0", None], "543210"))
     assert listed(member, "/old", "--by=ann", *archive) == revisions[1::2]
     done = ctl(member, "history", "/old", *archive, user="root")
     assert "compacted" not in done.stdout and "Searching the archive" in done.stderr

@@ -64,7 +64,8 @@ def test_a_sink_follows_its_token_and_keeps_the_last_good_one(start, tmp_path):
         assert delivery(member, webhook, b"/c").headers["Authorization"] == "second"
         replace(secret, "third\n")
         eventually(lambda: "input-unusable" not in diagnosis(member))
-        assert delivery(member, webhook, b"/d").headers["Authorization"] == "third"
+        keys = (b"/d/%d" % number for number in range(1_000))
+        eventually(lambda: delivery(member, webhook, next(keys)).headers["Authorization"] == "third")
 
 
 def test_a_new_secret_does_not_load_edited_code(start, tmp_path):

@@ -6,6 +6,7 @@ leader hands over, and is killed. Afterwards the whole history is replayed throu
 
 import itertools
 import random
+import re
 import threading
 import time
 from collections import Counter, defaultdict
@@ -32,8 +33,10 @@ def test_every_recipe_has_a_model():
     assert set(MODELS) == set(recipes())
 
 
-def together(config, webhook, opa, provider):
+def together(config, plugins, webhook, opa, provider):
     """Gives the second audit file a name and OPA a prefix of its own, and the other systems and the timer what a test needs."""
+    pipeline = plugins / "pipeline.lua"
+    pipeline.write_text(re.sub(r"http://127.0.0.1:808\d/\w+", webhook.url, pipeline.read_text()))
     config = provider.adapt(opa.adapt(config)).replace('"opa"\nmatch.prefixes = ["/teams/"]', '"opa"\nmatch.prefixes = ["/projects/"]')
     return (config.replace('name = "audit-log"\n\n[plugin.config]\nlevel = "full"',
                            'name = "audit-log"\nid = "full"\n\n[plugin.config]\nlevel = "full"\npath = "full.jsonl"')
@@ -94,7 +97,8 @@ def test_every_invariant_holds_at_every_revision(tmp_path, binary):
 
     models, leases, done = [model() for model in MODELS.values()], Leases(), threading.Event()
     with closing(Webhook()) as webhook, OPA("/projects/own/") as opa, OpenIDProvider(tmp_path / "id") as provider, members_with(
-            tmp_path, recipes(), metadata=login("observer"), adapt=lambda config: together(config, webhook, opa, provider)) as cluster:
+            tmp_path, recipes(), metadata=login("observer"),
+            adapt=lambda config: together(config, tmp_path / "plugins", webhook, opa, provider)) as cluster:
         members = {group: bearing(provider.token({"sub": "ann", "groups": [group]})) for group in ("platform-admins", "shop")}
         writers = [Writer("sso:user%d" % n, random.Random(seed + n), leases, login("seller", "shop"), members) for n in range(8)]
         for model in models:

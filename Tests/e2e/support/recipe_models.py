@@ -306,7 +306,17 @@ class Hook(Changes, Model):
     directories = (b"/config/",)
 
     def ends(self, run):
-        eventually(lambda: self.revisions <= {event["data"]["revision"] for event in list(run.webhook.events)}, 30)
+        eventually(lambda: self.revisions <= {event["data"].get("revision") for event in list(run.webhook.events)}, 30)
+
+
+class Pipeline(Changes, Model):
+    """A pipeline for changes"""
+    directories = (b"/customers/",)
+
+    def ends(self, run):
+        def sent():
+            return {int(event["id"].split(".")[0]) for event in list(run.webhook.events) if "author" in event["data"]}
+        eventually(lambda: self.revisions <= sent(), 30)
 
 
 def is_night():

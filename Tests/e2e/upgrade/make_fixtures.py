@@ -16,6 +16,7 @@ from fixture_files import FIXTURES, RESTORED_FORMATS, pack
 from outdated_plugins import record_outdated
 from recording import PARTS, record, record_restored
 from releases import BUILT, COMMITS, built
+from stored_bytes import AUTHORED, without_author
 
 from harness import ROOT, Server
 
@@ -37,7 +38,8 @@ def save(name, directory, parts):
 def make(number, directory):
     # Format 4 keeps the compressed records of format 3.
     record([built(3), built(4)] if number == 4 else [built(number)], directory)
-    codecs = {value[0] for value in stored_files.database(directory / "data")["key"].values()} & {ZSTD, LZ4}
+    records = stored_files.database(directory / "data")["key"].values()
+    codecs = {(without_author(value)[1] if value[0] == AUTHORED else value)[0] for value in records} & {ZSTD, LZ4}
     assert codecs == {1: set(), 2: set(), 3: {ZSTD}, 4: {ZSTD, LZ4}}.get(number, {LZ4}), codecs
     save("format-%d" % number, directory, PARTS)
     if number in RESTORED_FORMATS:

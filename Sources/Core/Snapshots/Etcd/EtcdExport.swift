@@ -22,6 +22,7 @@ final class EtcdExport {
     private var leaseClock: Int64 = 0
     /// The main revision of the newest record.
     private var newest: Int64 = 0
+    private var hasAuthors = false
     private var bytesInStep = 0
 
     /// - Parameters:
@@ -51,6 +52,7 @@ final class EtcdExport {
         }
         try copy(.meta, unchanged: true)
         try end(EtcdBuckets.ownMeta)
+        if hasAuthors { try writeAuthors() }
         for bucket in BackendBucket.allCases where !EtcdBuckets.isEtcds(bucket) {
             try copy(bucket, unchanged: true)
             try end("\(EtcdBuckets.ownMeta).\(bucket.name)")
@@ -67,11 +69,7 @@ final class EtcdExport {
         var isSound = true
         try reader.scan(bucket, decompresses: !onlyMeasures) { key, value in
             do throws(DiskError) {
-                bytesInStep += key.count + value.count
-                if bytesInStep >= Self.stepBytes {
-                    bytesInStep = 0
-                    try step()
-                }
+                try advance(by: key.count + value.count)
                 if !unchanged {
                     isSound = try put(bucket, key, value)
                 } else {
@@ -86,6 +84,40 @@ final class EtcdExport {
         if !isSound { throw .corrupt(path: "bucket \(bucket.name)", detail: "a value is malformed") }
     }
 
+    private func advance(by bytes: Int) throws(DiskError) {
+        bytesInStep += bytes
+        guard bytesInStep >= Self.stepBytes else { return }
+        bytesInStep = 0
+        try step()
+    }
+
+    private func writeAuthors() throws(BackendError) {
+        var value = ByteWriter(capacity: 2 * EtcdAuthors.valueBytes)
+        var count: UInt64 = 0
+        var failure: DiskError?
+        func flush() throws(DiskError) {
+            count += 1
+            try withUnsafeBytes(of: count.bigEndian, Array.init).withRawBytes { key throws(DiskError) in
+                try value.bytes.withRawBytes { value throws(DiskError) in try writer.put(key: key, value: value) }
+            }
+            value.bytes.removeAll(keepingCapacity: true)
+        }
+        try reader.scan(.key, decompresses: false) { key, record in
+            do throws(DiskError) {
+                try advance(by: key.count + record.count)
+                guard !reader.author.isEmpty, let revision = RevisionKey(key) else { return true }
+                if value.count >= EtcdAuthors.valueBytes { try flush() }
+                EtcdAuthors.append(reader.author, of: revision, to: &value)
+            } catch {
+                failure = error
+            }
+            return failure == nil
+        }
+        if let failure { throw .disk(failure) }
+        do throws(DiskError) { try flush() } catch { throw .disk(error) }
+        try end(EtcdAuthors.bucket)
+    }
+
     /// Returns false when the value is malformed.
     private func put(
         _ bucket: BackendBucket, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
@@ -94,6 +126,7 @@ final class EtcdExport {
         switch bucket {
         case .key:
             newest = RevisionKey(key)?.main ?? newest
+            hasAuthors = hasAuthors || !reader.author.isEmpty
             if onlyMeasures {
                 try writer.measure(key: key, valueBytes: reader.plainLength(of: value))
             } else {

@@ -1,4 +1,5 @@
 import MoonraftDisk
+import MoonraftKVCodec
 
 extension Backend {
     package typealias AddPair = (BackendBucket, UnsafeRawBufferPointer, UnsafeRawBufferPointer)
@@ -8,12 +9,17 @@ extension Backend {
     private static let batchBytes = 32 << 20
 
     /// Fills a new backend with the pairs of another file. Its records must ascend.
-    package func fill(_ read: (@escaping AddPair) throws(BackendFileError) -> Void) throws {
+    ///
+    /// - Parameter author: gives that of each record, in their order.
+    package func fill(
+        author: @escaping (RevisionKey) -> [UInt8] = { _ in [] },
+        _ read: (@escaping AddPair) throws(BackendFileError) -> Void
+    ) throws {
         var batch = PairBatch()
         var failure: BackendError?
         do throws(BackendFileError) {
             try read { [self] bucket, key, value throws(BackendFileError) in
-                batch.add(bucket, key, value)
+                batch.add(bucket, key, value, author: bucket == .key ? RevisionKey(key).map(author) ?? [] : [])
                 guard batch.bytes.count >= Self.batchBytes else { return }
                 do throws(BackendError) { try batch.write(to: self) } catch {
                     failure = error
@@ -31,12 +37,15 @@ extension Backend {
 /// Pairs in one contiguous buffer.
 private struct PairBatch {
     private(set) var bytes: [UInt8] = []
-    private var pairs: [(bucket: BackendBucket, keyBytes: Int, valueBytes: Int)] = []
+    private var pairs: [(bucket: BackendBucket, keyBytes: Int, valueBytes: Int, authorBytes: Int)] = []
 
-    mutating func add(_ bucket: BackendBucket, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) {
+    mutating func add(
+        _ bucket: BackendBucket, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, author: [UInt8]
+    ) {
         bytes.append(contentsOf: key)
         bytes.append(contentsOf: value)
-        pairs.append((bucket, key.count, value.count))
+        bytes += author
+        pairs.append((bucket, key.count, value.count, author.count))
     }
 
     /// Writes and removes all pairs.
@@ -50,8 +59,10 @@ private struct PairBatch {
                     // Only the records sort after everything that the backend already has.
                     try transaction.put(
                         pair.bucket, key: UnsafeRawBufferPointer(rebasing: bytes[start..<middle]),
-                        value: UnsafeRawBufferPointer(rebasing: bytes[middle..<end]), append: pair.bucket == .key)
-                    start = end
+                        value: UnsafeRawBufferPointer(rebasing: bytes[middle..<end]),
+                        author: UnsafeRawBufferPointer(rebasing: bytes[end..<end + pair.authorBytes]),
+                        append: pair.bucket == .key)
+                    start = end + pair.authorBytes
                 }
             }
         }

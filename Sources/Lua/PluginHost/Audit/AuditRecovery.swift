@@ -11,6 +11,7 @@ import MoonraftMVCC
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftPluginSinks
+import Synchronization
 
 /// Confined to the plugin thread.
 final class AuditRecovery {
@@ -36,8 +37,16 @@ final class AuditRecovery {
         var written: Int64
         var delivered: Int64
         var isRunning = false
+        /// `delivered` of the other members, by their runs.
+        var others: [String: Int64] = [:]
     }
 
+    /// Whether this member has applied all that its earlier runs have acknowledged.
+    private final class CatchUp: Sendable {
+        let isDone = Atomic(false)
+    }
+
+    private let catchUp = CatchUp()
     private let node: Node
     private let nodeAudit: NodeAudit
     private let reports: AuditReports
@@ -67,9 +76,12 @@ final class AuditRecovery {
         let next = node.store.currentRevision + 1
         position = Position(written: stored["written"] ?? next, delivered: stored["delivered"] ?? next)
         report = .init(run: set.environment.idPrefix + nodeAudit.startID, delivered: .max, hasMemory: !stored.isEmpty)
+        reports.remember(stored.filter { $0.key.contains("/") })
         guard stored["running"] != nil else { return }
         rebuilds = [Rebuild(idPrefix: report.idPrefix, soundRun: report.run, next: position.written)]
-        notices = [nodeAudit.gap(because: "the member has stopped uncleanly")]
+        notices = [
+            nodeAudit.gap(of: report.idPrefix, from: position.written, because: "the member has stopped uncleanly")
+        ]
     }
 
     private var hasOwnRebuild: Bool { rebuilds.first?.soundRun == report.run }
@@ -94,7 +106,8 @@ final class AuditRecovery {
             }
         } catch {
             next = if case .compacted(let revision) = error { max(next, revision) } else { last + 1 }
-            records.append(nodeAudit.gap(because: "the history lacks the revisions \(rebuild.next) to \(next - 1)"))
+            let reason = "the history lacks the revisions \(rebuild.next) to \(next - 1)"
+            records.append(nodeAudit.gap(of: rebuild.idPrefix, from: rebuild.next, because: reason))
         }
         rebuilds[0].next = next
         if next > last { rebuilds.removeFirst() }
@@ -106,19 +119,26 @@ final class AuditRecovery {
     /// Call it once a second.
     func tick(_ plugins: EventHooks) {
         let revision = node.store.currentRevision
-        if hasOwnRebuild, rebuilds[0].last == nil, node.status.isPublished.load(ordering: .acquiring) {
-            rebuilds[0].last = revision
-        }
+        if hasOwnRebuild, rebuilds[0].last == nil { endOwnRebuildWhenCaughtUp() }
         let isLeader = node.status.leader.load(ordering: .relaxed) == node.memberID.rawValue
         for loss in reports.takeLosses(at: revision, isLeader: isLeader, now: .now) where !plugins.recorders.isEmpty {
             let member = loss.report.idPrefix
             rebuilds.append(
                 Rebuild(idPrefix: member, soundRun: loss.laterRun, next: loss.report.delivered, last: revision))
-            notices.append(nodeAudit.gap(because: "the member \(member.dropLast()) has gone with unsent records"))
+            notices.append(
+                nodeAudit.gap(
+                    of: member, from: loss.report.delivered, because: "the member has gone with unsent records"))
         }
         seen.append(revision)
         if seen.count > Self.lagTicks + 1 { seen.removeFirst() }
         advance(to: seen.count > Self.lagTicks ? seen[0] + 1 : position.written, plugins, isRunning: true)
+    }
+
+    private func endOwnRebuildWhenCaughtUp() {
+        if catchUp.isDone.load(ordering: .acquiring) { rebuilds[0].last = node.store.currentRevision }
+        guard rebuilds[0].last == nil, node.status.hasLeader else { return }
+        _ = node.confirmRead(
+            CallbackWaiter { [catchUp] in if case .success = $0 { catchUp.isDone.store(true, ordering: .releasing) } })
     }
 
     /// Call it when the last request has ended.
@@ -157,15 +177,16 @@ final class AuditRecovery {
             underway = (position.written, ticket)
         }
         let isDone = remotes.isEmpty || (!position.isRunning && ticket.isSettled)
-        let before = report
         report.delivered = isDone ? .max : position.delivered
         if report.delivered <= node.store.currentRevision { report.beat += 1 }
-        if report != before { reports.share(report) }
+        reports.share(report, of: remotes)
+        position.others = reports.positions
     }
 
     private func save() {
         if position == saved { return }
-        let rows = [("written", position.written), ("delivered", position.delivered)]
+        let rows =
+            [("written", position.written), ("delivered", position.delivered)] + position.others.map { ($0, $1) }
         do throws(SinkError) {
             try file.write(rows + (position.isRunning ? [("running", 1)] : []))
             saved = position

@@ -1,4 +1,5 @@
 import MoonraftBase
+import MoonraftPluginSinks
 import MoonraftThreads
 import Synchronization
 
@@ -28,13 +29,14 @@ package final class AuditReports: GossipTopic {
     struct Loss {
         let report: Report
         /// A later run of that member, which sends its own.
-        var laterRun: String?
-        let noticed: Instant
+        let laterRun: String?
     }
 
     private struct State {
-        var reports: [MemberID: (report: Report, heard: Instant)] = [:]
-        var losses: [Loss] = []
+        /// By their runs.
+        var others: [String: (report: Report, heard: Instant)] = [:]
+        var own: (report: Report, remotes: [SinkDelivery])?
+        var hasLeft = false
     }
 
     private let state = Mutex(State())
@@ -46,20 +48,57 @@ package final class AuditReports: GossipTopic {
 
     package func send(with send: @escaping @Sendable ([String]) -> Void) { sender.set(send) }
 
-    func share(_ report: Report) { sender(["\(report.run) \(report.delivered) \(report.beat) \(report.hasMemory)"]) }
+    // MARK: This member
+
+    func share(_ report: Report, of remotes: [SinkDelivery]) {
+        state.withLock { state in
+            let before = exchange(&state.own, with: (report, remotes))
+            if report != before?.report, !state.hasLeft { send(report) }
+        }
+    }
+
+    /// Call it at the start of a clean stop, which gives the receivers time to take the rest unless they fail.
+    package func leave() {
+        state.withLock { state in
+            guard var report = state.own?.report, state.own?.remotes.allSatisfy({ $0.state.problem == nil }) == true
+            else { return }
+            state.hasLeft = true
+            report.delivered = .max
+            send(report)
+        }
+    }
+
+    private func send(_ report: Report) {
+        sender(["\(report.run) \(report.delivered) \(report.beat) \(report.hasMemory)"])
+    }
+
+    // MARK: The others
 
     package func received(_ lines: [String], from member: MemberID, named name: String) {
         guard let parts = lines.first?.split(separator: " "), parts.count == 4, let delivered = Int64(parts[1]),
-            let beat = UInt64(parts[2])
+            let beat = UInt64(parts[2]), delivered > 0
         else { return }
         let report = Report(run: String(parts[0]), delivered: delivered, beat: beat, hasMemory: parts[3] == "true")
         state.withLock { state in
-            let before = state.reports[member]?.report
-            if before == report { return }
-            if let before, before.run != report.run, !report.hasMemory {
-                state.losses.append(Loss(report: before, laterRun: report.run, noticed: .now))
+            if state.others[report.run]?.report == report { return }
+            // It sends what its earlier runs have left.
+            if report.hasMemory { state.others = state.others.filter { $1.report.idPrefix != report.idPrefix } }
+            state.others[report.run] = delivered == .max ? nil : (report, .now)
+        }
+    }
+
+    /// What a restart of this member must not forget: the first undelivered revision, by run.
+    var positions: [String: Int64] { state.withLock { $0.others.mapValues(\.report.delivered) } }
+
+    func remember(_ positions: [String: Int64]) {
+        state.withLock { state in
+            for (run, delivered) in positions {
+                let report = Report(run: run, delivered: delivered)
+                let isOutdated = state.others.values.contains {
+                    $0.report.idPrefix == report.idPrefix && $0.report.hasMemory
+                }
+                if !isOutdated { state.others[run] = (report, .now) }
             }
-            state.reports[member] = (report, .now)
         }
     }
 
@@ -68,15 +107,21 @@ package final class AuditReports: GossipTopic {
     /// - Parameter revision: that of the store.
     func takeLosses(at revision: Int64, isLeader: Bool, now: Instant) -> [Loss] {
         state.withLock { state in
-            for (member, last) in state.reports {
+            var losses: [Loss] = []
+            for (run, last) in state.others {
                 // It has had nothing to report, so its silence begins with the next write.
-                if last.report.delivered > revision { state.reports[member]?.heard = now }
-                guard last.report.delivered <= revision, now - last.heard >= Self.silence else { continue }
-                state.losses.append(Loss(report: last.report, noticed: now))
-                state.reports[member] = nil
+                guard last.report.delivered <= revision else {
+                    state.others[run]?.heard = now
+                    continue
+                }
+                guard now - last.heard >= (isLeader ? Self.silence : Self.memory) else { continue }
+                state.others[run] = nil
+                let later = state.others.values.first {
+                    $0.report.idPrefix == last.report.idPrefix && $0.report.run > run
+                }
+                if isLeader { losses.append(Loss(report: last.report, laterRun: later?.report.run)) }
             }
-            state.losses.removeAll { now - $0.noticed > Self.memory || $0.report.delivered > revision }
-            return isLeader ? exchange(&state.losses, with: []) : []
+            return losses
         }
     }
 }

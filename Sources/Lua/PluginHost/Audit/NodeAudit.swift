@@ -74,8 +74,18 @@ package final class NodeAudit: Sendable {
         return records
     }
 
-    /// Says that an unknown number of records is lost. Those of changed keys follow it as rebuilt ones.
-    func gap(because reason: String) -> AuditRecord { record(.summary, "lost records", [("reason", .string(reason))]) }
+    /// Says that a member has lost an unknown number of records. Those of changed keys follow it as rebuilt ones.
+    ///
+    /// - Parameter revision: the records were complete before it.
+    func gap(of idPrefix: String, from revision: Int64, because reason: String) -> AuditRecord {
+        var details: AuditRecord.Details = [("reason", .string(reason))]
+        details.append(("member", .string(idPrefix.isEmpty ? node.options.name : String(idPrefix.dropLast()))))
+        let seconds = node.status.replicated.times.withLock { $0.seconds(of: revision - 1) }
+        if let since = seconds.flatMap({ Timestamp.rfc3339(Double($0.lowerBound)) }) {
+            details.append(("since", .string(since)))
+        }
+        return record(.summary, "lost records", details)
+    }
 
     // MARK: Changes of members and users
 

@@ -56,9 +56,12 @@ package struct RebuiltRecords {
         case .leaseRevoked:
             request.rpc = .leaseRevoke
             request.leaseKeys = request.ops.count { $0.author == nil }
-        default: break
+        case .plugin: request.rpc = user.hasPrefix("plugin:") ? .timer : .call
+        case .transaction, .leaseExpired, .unknown: break
         }
         set.markSecrets(in: &request)
+        // A job has the user of a timer, but can have a lower level, so neither shows values.
+        if request.rpc == .timer { for position in request.ops.indices { request.ops[position].isSecret = true } }
         var record = AuditRecord(
             stage: .completed, id: id, microseconds: times.microseconds(of: batch.revision) ?? 0,
             clusterID: node.clusterID, memberID: node.memberID, request: request, identity: identity(user))
@@ -82,7 +85,8 @@ package struct RebuiltRecords {
     /// It has the roles that the user has now, and no claims if these are not known.
     private func identity(_ user: String) -> PluginIdentity {
         if user.isEmpty { return PluginIdentity() }
-        guard let roles = users[AuthName(user)]?.roles else { return PluginIdentity(user: user, claims: nil) }
-        return PluginIdentity(user: user, roles: roles.map(\.text))
+        if let roles = users[AuthName(user)]?.roles { return PluginIdentity(user: user, roles: roles.map(\.text)) }
+        if user.hasPrefix("CN=") { return PluginIdentity(certificate: String(user.dropFirst(3))) }
+        return PluginIdentity(user: user, claims: nil)
     }
 }

@@ -88,10 +88,16 @@ package struct AuditLevels: Sendable {
     }
 
     package func choose(_ record: AuditRecord) -> Choice {
-        // Nobody knows any more which of these rules has applied.
-        if record.isRebuilt, record.identity.claims == nil, rules.contains(where: { $0.roles != nil }) {
-            return Choice(level: .metadata)
+        let choice = choose(byRules: record)
+        // The history does not say which roles the caller had, so any rule for roles may have applied.
+        guard record.isRebuilt, rules.contains(where: { $0.roles != nil && $0.selection(in: record) != nil }) else {
+            return choice
         }
+        let hasKnownRoles = record.identity.claims != nil
+        return choice.level == .none && hasKnownRoles ? choice : Choice(level: .metadata)
+    }
+
+    private func choose(byRules record: AuditRecord) -> Choice {
         // Rules for some operations that come before the first one for all.
         var narrow: [Selection] = []
         var rest = standard

@@ -33,11 +33,11 @@ package final class FakeStore: EvaluatingStore {
     package override func state(of derived: DerivedPrefix, plugin: String) -> DerivedState { derivedState }
 
     /// The changes of a revision as a feed gets them, with their old values.
-    package func events(of changes: EventBatch, by identity: PluginIdentity?, time: Double) -> [HookEvent] {
+    package func events(of changes: EventBatch, by identity: PluginIdentity, time: Double) -> [HookEvent] {
         changes.events.indices.map { sub in
             var event = HookEvent(changes, sub, time: time, source: "c1/1")
-            event.user = identity?.authorName.isEmpty == false ? identity?.authorName : nil
-            event.requestID = identity.map { _ in "test-0.\(changes.revision)" }
+            event.user = identity.authorName.isEmpty ? nil : identity.authorName
+            event.requestID = "test-0.\(changes.revision)"
             // Records in memory cannot be damaged.
             try? event.readOld(of: changes.events[sub], from: machine.store, reader: reader)
             return event

@@ -309,7 +309,7 @@ final class PluginUnderTest {
     }
 
     /// Calls `rule.observe` for what a request has changed. An error of a rule fails the test.
-    func observe(_ applied: ApplyResult?, by identity: PluginIdentity? = nil) throws(HostError) {
+    func observe(_ applied: ApplyResult?, by identity: PluginIdentity) throws(HostError) {
         guard set.plugins[0].manifest.ruleHooks.contains(.onEvent), let changes = applied?.events else { return }
         let batch = store.events(of: changes, by: identity, time: clock.now)
         if let problem = problem(delivering: batch) { throw HostError("rule.observe: \(problem)") }

@@ -112,7 +112,7 @@ extension ReplayedState {
     fileprivate func addValues(to version: inout Moonraftpb_KeyVersion) throws(MVCCError) {
         let compacted = machine.store.compactRevision
         if let value = try value(of: version.key, at: max(version.revision, compacted)) { version.value = value }
-        guard version.revision > compacted else { return }
+        guard version.revision > compacted, !version.created else { return }
         version.previousValue = try value(of: version.key, at: version.revision - 1) ?? Data()
     }
 

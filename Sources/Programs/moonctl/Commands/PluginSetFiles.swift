@@ -90,7 +90,7 @@ struct PluginSetFiles {
     static func hunks(_ old: [Substring], _ new: [Substring]) -> [String] {
         var removed: Set<Int> = []
         var inserted: Set<Int> = []
-        for change in new.difference(from: old) {
+        for change in new.difference(from: old, by: { $0.utf8.elementsEqual($1.utf8) }) {
             switch change {
             case .remove(let offset, _, _): removed.insert(offset)
             case .insert(let offset, _, _): inserted.insert(offset)

@@ -58,7 +58,7 @@ struct AuditCommand: ClientCommand {
         let response: Moonraftpb_AuditResponse = try await session.call(.audit, request)
         let rows = AuditView.rows(response.records.map { Array($0.utf8) })
         var output = Output()
-        for row in rows {
+        for row in AuditView.inOrderOfWrites(rows) {
             if isJSON {
                 output.line(row.line)
             } else if id.isEmpty {

@@ -41,12 +41,20 @@ struct HistoryCommand: ClientCommand {
         try archive.check()
         let request = try request()
         let session = try Session(self, printing: HistoryReport.self)
+        if diff, [.table, .columns].contains(session.options.format) {
+            throw .badArguments("a table has no room for --diff")
+        }
         var response = try await stored(request, session)
         if diff { try await addValues(to: &response, session) }
         if archive.from != nil { try await continueInArchive(request, &response) }
         try session.print(
             HistoryReport(response, showsKeys: prefix, showsDiffs: diff, isFromArchive: archive.from != nil))
-        if !response.versions.isEmpty, !response.hasAuthors_p { session.warn("Only administrators see authors") }
+        if !response.versions.isEmpty, !response.hasAuthors_p {
+            session.warn("Only administrators see authors, and the roles in history.author-roles")
+        }
+        if response.versions.isEmpty, !prefix, key.bytes.last == UInt8(ascii: "/") {
+            session.warn("To see the keys below it, add --prefix")
+        }
         if response.more {
             let sub = prefix && response.nextBeforeSub > 0 ? ".\(response.nextBeforeSub)" : ""
             session.warn("There are older versions: add --before=\(response.nextBefore)\(sub)")
@@ -63,6 +71,9 @@ struct HistoryCommand: ClientCommand {
         if let by { request.user = by }
         request.since = try second(since, "--since", .down)
         request.until = try second(until, "--until", .up)
+        guard request.until == 0 || request.since <= request.until else {
+            throw .badArguments("--since is later than --until")
+        }
         guard let before else { return request }
         let parts = before.split(separator: ".", omittingEmptySubsequences: false).map {
             try? GoNumber.integer(String($0))
@@ -115,9 +126,7 @@ struct HistoryCommand: ClientCommand {
         for (position, version) in response.versions.enumerated() {
             let new = try await pair(version.key, at: max(version.revision, response.compactRevision))
             if let new { response.versions[position].value = new.value }
-            if new?.version == 1 {
-                response.versions[position].previousValue = Data()
-            } else if version.revision > response.compactRevision {
+            if !version.created, version.revision > response.compactRevision {
                 let old = try await pair(version.key, at: version.revision - 1)
                 response.versions[position].previousValue = old?.value ?? Data()
             }

@@ -1,5 +1,6 @@
 import FoundationEssentials
 import MoonraftAdminWire
+import MoonraftGoText
 import MoonraftText
 
 /// The output of `history`.
@@ -51,6 +52,7 @@ struct HistoryReport: Report {
     func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject(header: response.hasHeader ? response.header : nil)
         object.unlessEmpty("versions", response.versions.map(Self.json))
+        object.ifTrue("authors_hidden", !response.hasAuthors_p)
         object.ifTrue("more", response.more)
         object.ifTrue("compacted", response.isCompacted)
         object.unlessZero("compact_revision", response.compactRevision)
@@ -64,6 +66,7 @@ struct HistoryReport: Report {
         fields.set("key", .bytes(version.key))
         fields.set("revision", .integer(version.revision))
         fields.unlessZero("sub", version.sub)
+        fields.ifTrue("created", version.created)
         fields.ifTrue("deleted", version.deleted)
         fields.set("value_size", .integer(version.valueSize))
         fields.unlessEmpty("earliest", version.earliest == 0 ? "" : time(version.earliest))
@@ -100,17 +103,29 @@ struct HistoryReport: Report {
 
     private static func difference(_ version: Moonraftpb_KeyVersion) -> [String] {
         func lines(_ value: Data) -> [Substring] {
-            guard let text = String(validating: value, as: UTF8.self) else { return [TerminalText.escaped(value)[...]] }
+            guard let text = String(validating: value, as: UTF8.self) else {
+                return ["(binary) \(GoText.quote(value))"]
+            }
             return text.isEmpty
                 ? [] : text.unicodeScalars.split(separator: "\n", omittingEmptySubsequences: false).map(Substring.init)
         }
         let old = lines(version.previousValue)
         let new = lines(version.value)
-        guard version.hasPreviousValue else { return ["(the old value is compacted)"] + new.map { "+\($0)" } }
-        if old.count + new.count > maxDifferentLines, Set(old).symmetricDifference(new).count > maxDifferentLines {
+        guard version.hasPreviousValue || version.created else {
+            return ["(the old value is compacted)"] + new.map { "+\($0)" }
+        }
+        guard unalignedLines(old, new) <= maxDifferentLines else {
             return old.map { "-\($0)" } + new.map { "+\($0)" }
         }
         let hunks = PluginSetFiles.hunks(old, new)
         return old.count <= 1 && new.count <= 1 ? Array(hunks.dropFirst()) : hunks
+    }
+
+    /// The lines that differ if both texts are aligned at their start, and behind the first difference at their end.
+    private static func unalignedLines(_ old: [Substring], _ new: [Substring]) -> Int {
+        func isSame(_ pair: (Substring, Substring)) -> Bool { pair.0.utf8.elementsEqual(pair.1.utf8) }
+        let start = zip(old, new).prefix(while: isSame).count
+        let rest = zip(old.dropFirst(start).reversed(), new.dropFirst(start).reversed())
+        return abs(old.count - new.count) + 2 * rest.count { !isSame($0) }
     }
 }
