@@ -31,8 +31,8 @@ import Testing
         #expect(
             sinks.lines.lines == [
                 #"{"cause":"client","create_revision":4,"id":"9.1","key":"/k","lease":7,"mod_revision":9,"#
-                    + #""cause":"client","reason":"txn","revision":9,"source":"c1/d2","sub":1,"time":1.5,"type":"put","value":"v","version":3}"#,
-                #"{"cause":"client","id":"9.1","key":"/k","mod_revision":9,"cause":"client","reason":"txn","revision":9,"#
+                    + #""reason":"txn","revision":9,"source":"c1/d2","sub":1,"time":1.5,"type":"put","value":"v","version":3}"#,
+                #"{"cause":"client","id":"9.1","key":"/k","mod_revision":9,"reason":"txn","revision":9,"#
                     + #""source":"c1/d2","sub":1,"time":1.5,"type":"delete"}"#,
             ])
     }
