@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Runs the long tests stage by stage, and records the commit and the result of each in Tests/long-runs.tsv.
+"""Runs the long tests stage by stage, and records the commit and the result of each in .build-long-runs/record.tsv.
 
-A stage that fails does not end the run, because nobody waits for it.
+A stage that fails does not end the run, because nobody waits for it. release.sh refuses a version with such a stage.
 """
 
 import argparse
@@ -13,7 +13,7 @@ import time
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-RECORD = ROOT / "Tests/long-runs.tsv"
+RECORD = ROOT / ".build-long-runs/record.tsv"
 COLUMNS = ["stage", "version", "commit", "result", "seconds"]
 
 #: The stages of `make test-long`. scripts/test.sh defines them.
@@ -32,8 +32,8 @@ def git(*arguments):
 
 
 def current_commit():
-    """The stages themselves write the record and some documents, so those do not make the tree dirty."""
-    changes = git("status", "--porcelain", "--", ".", ":!*.md", ":!%s" % RECORD.relative_to(ROOT))
+    """The stages themselves write some documents, so those do not make the tree dirty."""
+    changes = git("status", "--porcelain", "--", ".", ":!*.md")
     return git("rev-parse", "--short=12", "HEAD") + ("-dirty" if changes else "")
 
 
@@ -50,6 +50,7 @@ def read_record():
 
 def record(row):
     rows = {**read_record(), row["stage"]: row}
+    RECORD.parent.mkdir(exist_ok=True)
     with RECORD.open("w") as file:
         writer = csv.DictWriter(file, COLUMNS, delimiter="\t", lineterminator="\n")
         writer.writeheader()

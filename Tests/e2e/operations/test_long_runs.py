@@ -12,7 +12,7 @@ pytestmark = pytest.mark.moonraft
 class Candidate:
     def __init__(self, directory):
         self.directory = directory
-        self.write("Tests/long-runs.tsv", "")
+        self.write(".gitignore", (ROOT / ".gitignore").read_text())
         self.write("scripts/test.sh", '#!/bin/sh\necho "$2" >&2; [ "$2" != "$FAILING" ]\n')
         shutil.copy(ROOT / "scripts/long-tests.py", directory / "scripts")
         self.git("init")
@@ -48,7 +48,7 @@ def test_only_the_stage_that_failed_runs_again_and_each_result_has_its_commit(tm
     assert candidate.resume(failing="unit") == (1, ["unit", "costs"])
     fixed = candidate.commit()
     assert candidate.resume() == (0, ["unit"])
-    rows = [line.split("\t")[:4] for line in (tmp_path / "Tests/long-runs.tsv").read_text().splitlines()[1:]]
+    rows = [line.split("\t")[:4] for line in (tmp_path / ".build-long-runs/record.tsv").read_text().splitlines()[1:]]
     assert rows == [["unit", "1.0.0", fixed, "passed"], ["costs", "1.0.0", first, "passed"]]
 
 

@@ -59,7 +59,7 @@ class Repository:
         self.write("README.md", re.sub(r'(\.package\(url: ")[^"]*', r"\1https://github.com/Example/moonraft.git", readme))
         self.write("CHANGELOG.md", "# Changelog\n\n## %s\n\nRead [this](UPGRADING.md).\n\n## 0.0.1\n\nOlder news.\n" % VERSION)
         self.write("UPGRADING.md", "# Upgrading\n")
-        self.write(".gitignore", "dist\n*.pem\n")
+        self.write(".gitignore", "dist\n*.pem\n.build-*\n")
         self.shell("git init -q && git config user.name Maintainer && git config user.email " + KEY)
         self.shell("git add -A && git commit -qm release && git tag " + VERSION)
 
@@ -116,6 +116,15 @@ def test_a_mistake_stops_a_release_and_a_rehearsal_only_reports_it(repository, m
     release, rehearsal = result.stdout.split("status 1\n")
     assert "not a release: " + reason in release and "the build begins" not in release
     assert rehearsal == release + "the build begins\n"
+
+
+@pytest.mark.parametrize("version, result, is_refused", [
+    (VERSION, "failed", True), (VERSION, "interrupted", True), (VERSION, "passed", False), ("0.0.1", "failed", False),
+])
+def test_a_long_test_that_has_not_passed_on_this_version_stops_a_release(repository, version, result, is_refused):
+    repository.write(".build-long-runs/record.tsv", "stage\tversion\tcommit\tresult\tseconds\nsoak\t%s\tabc\t%s\t1\n" % (version, result))
+    refusal = "not a release: these long tests have not passed: soak. Run make test-candidate\n"
+    assert repository.shell("scripts/release.sh " + KEY, check=False).stdout == (refusal if is_refused else "the build begins\n")
 
 
 def test_only_a_rehearsal_needs_no_key(repository):
