@@ -17,8 +17,6 @@ HEADING = re.compile(r"^#{1,6}\s+(.*?)\s*#*$", re.M)
 FENCE = re.compile(r"^(```|~~~).*?^\1\s*$", re.M | re.S)
 SOURCE_PATH = re.compile(
     r"(Sources|Tests|Benchmarks|scripts|deploy|docs|proto)/[\w+./-]+|[\w+][\w+./-]*\.(swift|py|sh|c|proto)|[\w/]*[A-Z]\w+Tests")
-# These describe earlier releases or other projects.
-OTHER_TREES = ("CHANGELOG.md", "findings/")
 
 faults = []
 
@@ -144,7 +142,8 @@ all_paths = "".join(f"/{name}\n" for name in names)
 make_targets = re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.M)
 for document in documents:
     check_links(ROOT / document)
-    if not document.startswith(OTHER_TREES):
+    # The changelog also describes earlier releases.
+    if document != "CHANGELOG.md":
         check_names(ROOT / document, all_paths, make_targets)
 check_modules()
 check_plugin_events()

@@ -5,7 +5,7 @@
 #   SWIFT_BUILD_TRAITS   the traits of the package. By default, moonctl uses the system's OpenSSL, as the server does
 set -uo pipefail
 
-# SwiftPM passes the package's traits in the order of a hash table (findings/traits-rebuild-everything.sh), and it adds a
+# SwiftPM passes the package's traits in the order of a hash table, which differs from run to run, and it adds a
 # flag for colours in a terminal. Either difference would compile every module again.
 export SWIFT_DETERMINISTIC_HASHING=1
 

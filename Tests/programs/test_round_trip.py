@@ -50,7 +50,7 @@ class ApiServer:
         #: The name and the resource version of each acknowledged ConfigMap, and of each event.
         self.created, self.events = [], []
         until(lambda: self.read("/readyz") and self.read("/api/v1/namespaces/default"))
-        # On etcd 3.5.1, a watch from version 0 would fail (findings/watch-from-zero-needs-new-etcd.sh).
+        # On etcd 3.5.1, a watch from version 0 would fail, because the API server needs progress notifications for it.
         self.first_version = json.loads(self.read(CONFIG_MAPS))["metadata"]["resourceVersion"]
 
     def open(self, path, body=None):

@@ -14,7 +14,7 @@ SALT_CALL = ROOT / ".build-programs/salt/bin/salt-call"
 
 @pytest.mark.program("Salt", "salt")
 def test_salt(store, tmp_path, monkeypatch):
-    # These would override `etcd.ca` (findings/authority-from-the-environment.sh).
+    # Salt's client, etcd3-py, would use these instead of `etcd.ca`.
     for variable in "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE":
         monkeypatch.delenv(variable, raising=False)
     user = store.user_with_password("salt", "/salt/")

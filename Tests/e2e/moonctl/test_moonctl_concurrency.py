@@ -106,7 +106,7 @@ def test_wrong_arguments_have_the_same_exit_status(server, other):
 
 
 def test_a_program_does_not_outlive_its_lock(start, client):
-    """findings/command-outlives-its-lock.sh. This program also ignores SIGTERM."""
+    """Under `etcdctl lock`, a program keeps running after the lock is lost. This program also ignores SIGTERM."""
     holder = start(moonctl_binary(), "lock", "outlived", "--", "sh", "-c", "trap '' TERM; echo $$ $ETCD_LOCK_KEY; exec sleep 600")
     process, key = holder.lines(1)[0].split()
     client.delete(key.encode())
