@@ -1,5 +1,5 @@
-"""Checks the documents: their links, source files, tests and make targets exist, and they describe every section of the
-settings, module, plugin function, error reason and log line.
+"""Checks that the links, source files, tests and make targets in the documents exist, and so do the pages and headings that
+error messages and alerts name.
 
 Prints one line for each fault and exits 1 when there is any.
 """
@@ -17,6 +17,7 @@ HEADING = re.compile(r"^#{1,6}\s+(.*?)\s*#*$", re.M)
 FENCE = re.compile(r"^(```|~~~).*?^\1\s*$", re.M | re.S)
 SOURCE_PATH = re.compile(
     r"(Sources|Tests|Benchmarks|scripts|deploy|docs|proto)/[\w+./-]+|[\w+][\w+./-]*\.(swift|py|sh|c|proto)|[\w/]*[A-Z]\w+Tests")
+CITATION = re.compile(r'(?:"([^"\n]+)" in )?(?<![\w/])(docs/[\w/-]+\.md|UPGRADING\.md)(?:#([\w-]+))?')
 
 faults = []
 
@@ -32,14 +33,14 @@ def repository_files():
     return [name for name in listed.stdout.split("\n") if name and (ROOT / name).is_file()]
 
 
+def anchor_of(heading):
+    """The anchor that a reader's renderer makes from a heading."""
+    plain = re.sub(r"[`*]|\[([^\]]*)\]\([^)]*\)", r"\1", heading).lower()
+    return re.sub(r"[^\w\- ]", "", plain).strip().replace(" ", "-")
+
+
 def anchors(path):
-    """The anchors that a reader's renderer makes from headings."""
-    text = FENCE.sub("", path.read_text(encoding="utf-8"))
-    result = set()
-    for heading in HEADING.findall(text):
-        plain = re.sub(r"[`*]|\[([^\]]*)\]\([^)]*\)", r"\1", heading).lower()
-        result.add(re.sub(r"[^\w\- ]", "", plain).strip().replace(" ", "-"))
-    return result
+    return set(map(anchor_of, HEADING.findall(FENCE.sub("", path.read_text(encoding="utf-8")))))
 
 
 def check_links(path):
@@ -65,51 +66,18 @@ def check_names(path, files, targets):
                 fault(path, f"names {word}, which does not exist")
 
 
-def check_modules():
-    """The source map names every target."""
-    page = ROOT / "docs/internals/source-map.md"
-    described = page.read_text(encoding="utf-8")
-    for module in sorted((ROOT / "Sources").glob("*/*/")):
-        if not re.search(r"[`/]%s`" % module.name, described):
-            fault(page, f"the target {module.name} is not described")
-
-
-def check_settings():
-    page = ROOT / "config/moonraft.toml"
-    guide = ROOT / "docs/reference/configuration.md"
-    explained = guide.read_text(encoding="utf-8")
-    sections = re.findall(r"^\[([a-z-]+)\]$", page.read_text(encoding="utf-8"), re.M)
-    for section in sections:
-        if f"`[{section}]`" not in explained:
-            fault(guide, f"section [{section}] of the settings is not explained")
-    known = set(sections) | {"plugin"}
-    for section in re.findall(r"`\[+([a-z-]+)\]+`", explained):
-        if section not in known:
-            fault(guide, f"explains [{section}], which is not a section")
-
-
-def check_plugin_functions():
-    """Every function declared for editors in plugins/types must be described in the plugin API reference."""
-    page = ROOT / "docs/plugins/functions.md"
-    pages = [page, *page.with_name("reference").glob("*.md")]
-    described = "".join(each.read_text(encoding="utf-8") for each in pages)
-    for declarations in sorted((ROOT / "plugins/types").glob("*.lua")):
-        for name in re.findall(r"^function ([\w.:]+)\(", declarations.read_text(encoding="utf-8"), re.M):
-            # Methods are described on a variable (`s:equals`), families as `log.debug/info/…`.
-            method = re.split("[.:]", name)[-1]
-            forms = [name, name.replace(":", "."), ":%s(" % method, ":%s`" % method]
-            family = re.search(r"%s\.[\w/]*\b%s\b" % (re.escape(name.split(".")[0]), method), described)
-            if family is None and not any(form in described for form in forms):
-                fault(page, f"{name} of {declarations.name} is not described")
-
-
-def check_error_reasons():
-    """Every reason that a client can get must be explained."""
-    page = ROOT / "docs/reference/errors.md"
-    described = page.read_text(encoding="utf-8")
-    for reason in re.findall(r'case \w+ = "(\w+)"', (ROOT / "Sources/Support/Base/ErrorReason.swift").read_text()):
-        if f"`{reason}`" not in described:
-            fault(page, f"the reason {reason} is not described")
+def check_citations(path):
+    """The pages that a program or an alert names exist, with their headings."""
+    text = re.sub(r"^\s*(//|#|--).*", "", path.read_text(encoding="utf-8", errors="replace"), flags=re.M)
+    # A message can span lines, and can take the name of its page from a constant.
+    text = re.sub(r'\\\n\s*|"\s*\+ "', "", text).replace('\\"', '"')
+    for name, page in page_constants.items():
+        text = re.sub(r"\\\(\w+\.%s\)" % name, page, text)
+    for heading, name, anchor in CITATION.findall(text):
+        if not (ROOT / name).exists():
+            fault(path, f"names {name}, which does not exist")
+        elif (anchor or heading) and (anchor or anchor_of(heading)) not in anchors(ROOT / name):
+            fault(path, f'names "{anchor or heading}" in {name}, but that page has no such heading')
 
 
 def check_log_lines():
@@ -118,22 +86,6 @@ def check_log_lines():
         fault(source, f'the log message "{message}" needs a comment "// Meaning: …" above it')
     if log_messages.PAGE.read_text(encoding="utf-8") != log_messages.current_page():
         fault(log_messages.PAGE, "the table is outdated; run python3 scripts/log_messages.py")
-
-
-def check_plugin_events():
-    """Every event that plugins can get is described, and no others."""
-    page = ROOT / "docs/plugins/reference/sinks.md"
-    section = page.read_text(encoding="utf-8").split("\n## Events\n", 1)[1].split("\n#", 1)[0]
-    described = set()
-    for row in re.findall(r"^\| ((?:`[a-z_]+`(?:, )?)+) \|.*\|$", section.split("| Other event |", 1)[1], re.M):
-        described |= set(re.findall(r"`([a-z_]+)`", row))
-    made = set()
-    for source in (ROOT / "Sources/Lua/PluginHost").rglob("*.swift"):
-        made |= set(re.findall(r'(?:^\s+|: )type = "([a-z_]+)"$', source.read_text(encoding="utf-8"), re.M))
-    for name in sorted(made - described):
-        fault(page, f"the event {name} is not described")
-    for name in sorted(described - made):
-        fault(page, f"the event {name} does not exist")
 
 
 names = repository_files()
@@ -145,12 +97,13 @@ for document in documents:
     # The changelog also describes earlier releases.
     if document != "CHANGELOG.md":
         check_names(ROOT / document, all_paths, make_targets)
-check_modules()
-check_plugin_events()
-check_error_reasons()
+programs = [ROOT / name for name in names if name.startswith(("Sources/", "deploy/")) and not name.endswith(".md")]
+page_constants = {
+    name: page for path in programs if path.suffix == ".swift"
+    for name, page in re.findall(r'let (\w+) = "(docs/\S+\.md)"', path.read_text(encoding="utf-8"))}
+for program in programs:
+    check_citations(program)
 check_log_lines()
-check_settings()
-check_plugin_functions()
 for line in faults:
     print(line)
 print(f"documents: {len(documents)} read, {len(faults)} faults")

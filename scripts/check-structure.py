@@ -4,7 +4,7 @@
 A file depends on another when it names a top-level type or function that the other declares. An extension depends on the
 type that it extends. The type's own file should therefore not name anything that is declared beside an extension.
 
-It also rejects uses of a higher directory by a lower one, in the modules whose directories the source map lists.
+It also rejects uses of a higher directory by a lower one, in the modules of `LAYERS`.
 
     scripts/check-structure.py                      all modules
     scripts/check-structure.py --except API,RPC     all modules but these
@@ -22,6 +22,38 @@ DECLARED = re.compile(
 NOISE = re.compile(r'//[^\n]*|/\*.*?\*/|""".*?"""|"(?:\\.|[^"\\\n])*"', re.S)
 WORD = re.compile(r"(?<![.\w])[A-Za-z_]\w*")
 MEMBER = re.compile(r"\b[A-Z]\w*")
+#: The directories of a module from top to bottom, with their purposes. Each may use only those below it.
+LAYERS = {
+    "API": [
+        "Services",  # one file for each service of etcd and of the plugins: decode, call, encode
+        "Concurrency",  # locks and elections
+        "Watches",  # a loop's watchers, their catch-up from history, and each client's stream
+        "Reads",  # long ranges and read-only transactions, on a thread of their own; large responses, in parts
+        "Monitoring",  # the health pages, and the collection of metrics and statistics
+        "Gateway",  # the same calls as JSON: over HTTP, as streams of lines, and over WebSockets
+        "Admission",  # the state machine that takes a request through its checks
+        "Writes",  # the pipeline that every write passes, and the limits on a single write
+        "Request",  # classifies a request, waits for a read index, sends the response, and reports a slow request
+        "Policy",  # the plugins of an event loop, the audit records of its requests, and the requests that wait after a conflict
+        "Access",  # finds the user of a call and checks its permissions
+        "Loop",  # access to the node from an event loop; quotas; the window of proposals
+        "Messages",  # methods, hand-coded messages, and the gRPC codes of errors
+    ],
+    "Runtime": [
+        "Stores",  # views of the store for plugins that run without a member
+        "Events",  # the hooks that run on the plugin thread (audit, events, metrics, health), and the positions of change feeds
+        "Formats",  # runs the Lua formats of webhooks. The bundled ones are in `Sources/System/CLua/formats`
+        "Hooks",  # Lua VMs, the set of loaded plugins, and the chain of hooks through which a request passes
+        "Lint",  # finds errors in Lua code without running it
+        "Functions",  # the functions that Lua code calls
+        "Binding",  # a package with its binding: scope, budget, configuration, and the state that its VMs share
+        "Reads",  # tracked reads, and the pending writes that they can see
+        "Audit",  # audit records, the table of their fields, and their JSON
+        "Package",  # a package on disk: files, manifest, configuration schema
+        "Metrics",  # metrics of plugins, and counters of their hooks
+        "Model",  # requests, identities, decisions and events as hooks see them
+    ],
+}
 
 
 def dependencies(files):
@@ -68,15 +100,12 @@ def circles(uses):
 
 
 def upward_uses():
-    """Uses of a higher directory by a lower one, in the modules whose directories the source map lists from top to
-    bottom."""
-    text = (ROOT / "docs/internals/source-map.md").read_text()
-    for name, table in re.findall(r"^### Inside `(\w+)`\n(.*?)(?=^#)", text, re.M | re.S):
-        directories = re.findall(r"^\| `(\w+)` \|", table, re.M)
+    """Uses of a higher directory by a lower one."""
+    for name, directories in LAYERS.items():
         module = next((ROOT / "Sources").glob("*/" + name))
         found = sorted(path.name for path in module.iterdir() if path.is_dir())
         if sorted(directories) != found:
-            yield "%s has the directories %s, but source-map.md lists %s" % (name, found, sorted(directories))
+            yield "%s has the directories %s, but LAYERS lists %s" % (name, found, sorted(directories))
             continue
         for path, uses in sorted(dependencies(list(module.rglob("*.swift"))).items()):
             for other, names in sorted(uses.items()):

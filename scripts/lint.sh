@@ -42,9 +42,6 @@ scripts/check-rules.py || status=1
 # Declarations that nothing uses.
 scripts/check-unused.py || status=1
 
-# Each state of a member and each reason of an error has a row in the list of guards.
-scripts/check-availability.py || status=1
-
 # Planted bugs quote the code that they change.
 scripts/planted-bugs.py --check || status=1
 

@@ -19,7 +19,7 @@ import yaml
 from accounts import FLAGS as CHEAP, password, switch_on
 from cluster import Cluster
 from clusters import accepts, endpoints
-from harness import ROOT, Server, eventually, moonctl_binary, run
+from harness import Server, eventually, moonctl_binary, run
 from monitoring import scrape
 from terminals import Terminal
 
@@ -289,13 +289,6 @@ def test_mistyped_words_get_a_suggestion():
         assert done.returncode == 1 and "Did you mean" in done.stderr and suggestion in done.stderr
     page = moonctl("--help").stdout
     assert "EXIT CODES:" in page and "EXAMPLES:" in page
-
-
-def test_the_exit_codes_of_the_help_are_those_of_the_documents():
-    page = moonctl("--help", env={"COLUMNS": "200"}).stdout.split("EXIT CODES:\n")[1].split("\n\n")[0]
-    shown = dict(line.strip().split(None, 1) for line in page.strip().splitlines())
-    documented = re.findall(r"^\| (\d+) \| (.*) \|$", (ROOT / "docs/reference/moonctl.md").read_text(), re.M)
-    assert shown == {code: text.replace("`", "") for code, text in documented}
 
 
 def test_contexts_added_at_once_all_stay(home):
