@@ -16,7 +16,7 @@ SWIFT
 
 # Each block becomes a function that has a client.
 mkdir "$package/Sources/Documents"
-python3 - "$package/Sources/Documents" README.md Sources/Client/Moonraft/Documentation.docc/*.md <<'PYTHON'
+python3 - "$package/Sources/Documents" Sources/Client/Moonraft/Documentation.docc/*.md <<'PYTHON'
 import re, sys
 from pathlib import Path
 

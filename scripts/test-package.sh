@@ -121,7 +121,8 @@ commands() { # PAGE HEADING prints the shell blocks of that section
 {
     echo 'cd "$(mktemp -d)"; /usr/share/moonraft/scripts/cluster.sh >/dev/null & trap "kill $!; wait" EXIT'
     echo 'until moonctl --endpoints 127.0.0.1:12379 endpoint health --cluster >/dev/null 2>&1; do sleep 0.2; done'
-    commands README.md "Your first policy"
+    echo 'export MOONCTL_ENDPOINTS=127.0.0.1:12379'
+    commands README.md "Your first policy" | sed 's|^bin/||'
     commands docs/getting-started/quickstart.md "Script the cluster"
 } >"$root/tmp/tour.sh"
 begun=$SECONDS

@@ -9,23 +9,26 @@ from pathlib import Path
 
 import pytest
 
-from harness import ROOT, SERVER_BINARY, Client, eventually
+from harness import ROOT, SERVER_BINARY, Client, Server, eventually
 from receivers import Webhook
 from tour import QUICKSTART, README, Tour, blocks, section
 
 pytestmark = pytest.mark.moonraft
 
 
-@pytest.mark.parametrize("page", [README, QUICKSTART], ids=["readme", "quickstart"])
-def test_each_command_prints_what_its_comment_says(tmp_path, page):
-    with Tour(tmp_path, page) as tour:
+def test_each_command_of_the_readme_prints_what_its_comment_says_on_the_member_of_make_run(tmp_path):
+    member = Server(tmp_path, flags=["--config", str(ROOT / "config/moonraft.toml")]).start()
+    try:
+        tour = Tour(tmp_path, README)
+        tour.address = member.address
+        tour.link_programs()
         tour.follow()
+    finally:
+        member.stop()
 
 
-def test_the_quickstart_replaces_the_policy_of_the_readme(tmp_path):
-    with Tour(tmp_path, README) as tour:
-        tour.follow()
-        tour.blocks = blocks(tour.moved(section(*QUICKSTART)).replace("Set 1 ", "Set 2 "), "sh")
+def test_each_command_of_the_quickstart_prints_what_its_comment_says(tmp_path):
+    with Tour(tmp_path, QUICKSTART) as tour:
         tour.follow()
 
 

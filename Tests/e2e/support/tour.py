@@ -29,16 +29,22 @@ class Tour:
         self.ports = {port: str(free_port()) for port in ("12379", "12380", "22379", "22380", "32379", "32380")}
         self.text = self.moved(section(*tour))
         self.blocks = blocks(self.text, "sh")
-        self.console = re.search(r"<(http://.*?)>", self.text)[1]
         self.address = "127.0.0.1:" + self.ports["12379"]
 
     def moved(self, text):
         return re.sub(r"\b[123]23(79|80)\b", lambda port: self.ports[port[0]], text)
 
-    def __enter__(self):
+    @property
+    def console(self):
+        return re.search(r"<(http://.*?)>", self.text)[1]
+
+    def link_programs(self):
         (self.directory / "bin").mkdir()
         for name, program in (("moonctl", moonctl_binary()), ("moonraft", SERVER_BINARY)):
             (self.directory / "bin" / name).symlink_to(program)
+
+    def __enter__(self):
+        self.link_programs()
         config = self.directory / "cluster.toml"
         config.write_text(self.moved(self.config))
         settings = {"CONFIG": str(config), "DATA": str(self.directory / "data"), "SERVER": str(SERVER_BINARY)}
@@ -76,5 +82,5 @@ class Tour:
 
     def type(self, commands):
         """Runs commands in one shell, and returns all that they print."""
-        return subprocess.run(["bash", "-c", commands], cwd=self.directory, stdout=subprocess.PIPE,
-                              stderr=subprocess.STDOUT, text=True, timeout=120).stdout
+        return subprocess.run(["bash", "-c", commands], cwd=self.directory, env={**os.environ, "MOONCTL_ENDPOINTS": self.address},
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=120).stdout

@@ -1,7 +1,6 @@
-"""Writes the result of a full run into the README and into the reference."""
+"""Writes the result of a full run into the reference."""
 
 import re
-import textwrap
 from typing import NamedTuple
 
 from harness import ROOT, SERVER_BINARY, run
@@ -29,9 +28,6 @@ def replace(document, text):
 def write(rows):
     rows = sorted(rows, key=lambda row: row.name.lower())
     moonraft = re.search(r"\d+\.\d+\.\d+[^,\s]*", run([SERVER_BINARY, "--version"]).stdout)[0]
-    *others, last = ["%s %s" % (row.name, row.version) for row in rows]
-    replace("README.md", textwrap.fill(
-        "Tested on Moonraft %s with TLS, users, plugins and a killed leader: %s and %s." % (moonraft, ", ".join(others), last), 125))
     replace("docs/reference/programs.md", "\n".join([
         "These %d programs passed on Moonraft %s:" % (len(rows), moonraft), "",
         "| Program | Login over TLS | What the test does |", "|---|---|---|",
