@@ -218,7 +218,7 @@ def test_a_failed_login_names_the_cluster(tmp_path, flag):
 
 
 def guides_binding():
-    guide = (ROOT / "docs/getting-started/etcd-data.md").read_text()
+    guide = (ROOT / "docs/getting-started/from-etcd.md").read_text()
     binding = re.search(r"```toml\n(.*?)```", guide, re.DOTALL)[1].replace("HASH", accounts.HASH_OF_SECRET)
     return binding + 'path = "%s"' % (ROOT / "plugins/auth")
 
