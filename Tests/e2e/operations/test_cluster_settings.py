@@ -1,4 +1,4 @@
-"""Settings change while the members run, and no value is ignored in silence (docs/operating/settings.md).
+"""Settings change while the members run, and no value is ignored in silence (docs/operating/cluster.md).
 
 Tests/SettingsTests has the rules. These tests observe their effects.
 """

@@ -1,4 +1,4 @@
-"""The archive works with real S3 servers, which check signatures and checksums, and over a slow line (docs/operating/buckets.md).
+"""The archive works with real S3 servers, which check signatures and checksums, and over a slow line (docs/operating/backups.md).
 
 The servers come from conda-forge, so all these tests are long. S3StoreTests and AWSRoleTests have the single rules.
 """
