@@ -12,7 +12,7 @@ from monitoring import scrape
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.skipif(IS_ETCD, reason="starts both servers by itself")]
 
-#: What Moonraft does not have (docs/reference/divergence.md, section 9).
+#: What Moonraft does not have (docs/reference/divergence.md, "Metrics and log").
 ABSENT = re.compile(
     "go_|promhttp_|etcd_server_go_version|etcd_grpc_proxy_|etcd_debugging_(store|disk)_"
     "|etcd_debugging_mvcc_range_total|process_virtual_memory_max")

@@ -1,4 +1,4 @@
-"""Writes the result of a full run into the reference."""
+"""Writes the result of a full run into Tests/programs/README.md."""
 
 import re
 from typing import NamedTuple
@@ -28,7 +28,7 @@ def replace(document, text):
 def write(rows):
     rows = sorted(rows, key=lambda row: row.name.lower())
     moonraft = re.search(r"\d+\.\d+\.\d+[^,\s]*", run([SERVER_BINARY, "--version"]).stdout)[0]
-    replace("docs/reference/programs.md", "\n".join([
+    replace("Tests/programs/README.md", "\n".join([
         "These %d programs passed on Moonraft %s:" % (len(rows), moonraft), "",
         "| Program | Login over TLS | What the test does |", "|---|---|---|",
         *("| %s %s | %s | %s |" % (row.name, row.version, row.login, " ".join(row.work.split())) for row in rows)]))
