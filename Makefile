@@ -123,7 +123,7 @@ failover: build
 	scripts/install-deps.sh --test
 	scripts/torture.sh failover $(if $(TRIALS),--trials $(TRIALS)) $(ARGS)
 
-# The same faults against etcd and Moonraft (docs/internals/availability.md): make availability [ARGS="leader_killed"]
+# The same faults against etcd and Moonraft (Tests/torture/README.md): make availability [ARGS="leader_killed"]
 availability: build
 	scripts/install-deps.sh --test
 	set -f; scripts/torture.sh availability $(ARGS)
@@ -154,7 +154,7 @@ screenshots: build
 	scripts/install-deps.sh --test
 	$$(scripts/venv.sh) scripts/screenshots.py
 
-# The simulator (docs/internals/simulation.md): bin/moonraft-sim --seed N [--trace].
+# The simulator (Tests/simulation.md): bin/moonraft-sim --seed N [--trace].
 sim:
 	scripts/install-deps.sh
 	scripts/build.sh moonraft-sim

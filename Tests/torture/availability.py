@@ -3,7 +3,7 @@
     python availability.py                       all scenarios
     python availability.py leader_killed '*disk*'
 
-It prints a Markdown table, and fails if Moonraft serves less (docs/internals/availability.md). ETCD_BIN names an etcd with
+It prints a Markdown table, and fails if Moonraft serves less (Tests/torture/README.md). ETCD_BIN names an etcd with
 an etcdutl beside it; the default is the newest one of Debian.
 """
 

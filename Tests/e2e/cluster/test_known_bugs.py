@@ -1,4 +1,4 @@
-"""Data bugs that etcd had, on three real members: the numbers are etcd's issues and pull requests (docs/internals/etcd-data-bugs.md).
+"""Data bugs that etcd had, on three real members: the numbers are etcd's issues and pull requests.
 
 Method: one cluster for the whole file, behind the faulty network of Tests/torture and, where there is a C compiler, on its
 faulty disks. Members are cut off, stopped, and told that their disk failed. Tests that change the membership have their own.
