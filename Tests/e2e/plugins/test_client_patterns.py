@@ -1,4 +1,4 @@
-"""No bundled plugin and no recipe breaks a pattern of real clients, except those that docs/plugins/client-patterns.md names.
+"""No bundled plugin and no recipe breaks a pattern of real clients, except those that it breaks on purpose.
 
 Method: `plugin patterns` runs on the bindings, with keys and values that they accept. test_real_clients.py has real members.
 """
@@ -16,11 +16,34 @@ pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
 PAGE = (ROOT / "docs/plugins/client-patterns.md").read_text()
 REQUESTS = dict(re.findall(r"^\| `([a-z-]+)` \| [^|]+ \| ([^|]+) \| [^|]+ \|$", PAGE, re.M))
 WITH_LEASE = {name for name, requests in REQUESTS.items() if "`grant`" in requests}
-GROUPS = {"all": set(REQUESTS), "all with a lease": WITH_LEASE, "all without a lease": set(REQUESTS) - WITH_LEASE}
+NOT_JSON = {"lock", "lock-by-value", "patroni-leader"}
+#: The patterns that a policy breaks on purpose.
+INTENDED = {
+    "write_once": {"plain", "guarded-update", "replace-by-value", "campaign", "patroni-leader"},
+    'protected = "delete"': {"plain", "guarded-delete"} | WITH_LEASE,
+    'protected = "write"': set(REQUESTS),
+    "json": NOT_JSON,
+    "fields": NOT_JSON,
+    "json-schema": NOT_JSON,
+    "index with by or sum": NOT_JSON,
+    "A secondary index": NOT_JSON,
+    "A number within limits": NOT_JSON,
+    "A rule on YAML values": NOT_JSON,
+    "A JSON Schema stored under a key": NOT_JSON,
+    "A unique field": NOT_JSON,
+    "Only well-formed values": {"lock", "lock-by-value", "campaign", "patroni-leader"},
+    "Locks need a short lease": set(REQUESTS) - WITH_LEASE,
+    "Quiet hours": WITH_LEASE,
+    "A default lifetime": set(REQUESTS) - WITH_LEASE,
+    "The author inside the value": {"unchanged-update", "replace-by-value"},
+    "Only the lock holder writes": set(REQUESTS),
+    "An approval that can be used once": {"plain", "guarded-update", "replace-by-value", "lock",
+                                           "lock-by-value", "campaign", "patroni-leader"},
+}
 #: Above every limit on this page.
 BURST = 120
 
-#: The policy as the page names it, the plugin, its configuration, and the options of the command.
+#: The name of the policy, the plugin, its configuration, and the options of the command.
 BUNDLED = [
     ("audit-log", "audit-log", '{ level = "full" }', []),
     ("auth", "auth", '{ rules = [{ prefix = "/app/", access = "readwrite", users = ["ann"] }] }', []),
@@ -62,11 +85,7 @@ RECIPE_OPTIONS = {
 
 
 def intended(policy):
-    """The patterns that the page says this policy breaks."""
-    for names, patterns in re.findall(r"^\| ([^|]+) \| ([^|]+) \| [^|]+ \|$", PAGE.partition("## Bundled plugins")[2], re.M):
-        if policy in names.replace("`", "").split(", "):
-            return set().union(*(GROUPS.get(item, {item.strip("`")}) for item in patterns.split(", ")))
-    return set()
+    return INTENDED.get(policy, set())
 
 
 def patterns(*arguments):

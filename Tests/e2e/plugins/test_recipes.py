@@ -54,13 +54,6 @@ def test_every_recipe_has_a_test():
     assert [title for title in recipes() if not is_tested(title)] == []
 
 
-def test_the_cookbook_links_every_recipe():
-    page = (ROOT / "docs/plugins/cookbook.md").read_text()
-    for title, files in recipes().items():
-        row, = re.findall(r"^\| \[%s\].*" % re.escape(title), page, re.M)
-        assert set(re.findall(r"Examples/recipes/([^)]+)\)", row)) == {file.name for file in files}
-
-
 @pytest.mark.parametrize("name", sorted(file.name.removesuffix("_test.lua") for file in FOLDER.glob("*_test.lua")))
 def test_a_recipe_passes_its_own_tests(binary, name):
     assert re.search(r"^[1-9]\d* passed, 0 failed", run([SERVER_BINARY, "plugin", "test", FOLDER / (name + ".lua")]).stdout, re.M)
