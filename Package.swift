@@ -65,7 +65,6 @@ let modules = [
 ]
 
 // A target lists exactly the modules that it imports (scripts/check-targets.py).
-// docs/internals/source-map.md says what each target is for.
 let package = Package(
     name: "moonraft",
     // For the client library, as grpc-swift requires. The programs run on Linux only.

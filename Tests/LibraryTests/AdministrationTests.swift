@@ -30,7 +30,7 @@ import Testing
         }
     }
 
-    /// findings/grant-takes-a-right-away.sh: the name of the method says it.
+    /// A second grant on the same keys replaces the first, and the name of the method says so.
     @Test(arguments: servers) func usersRolesAndPermissions(server: Server) async throws {
         try await withCluster(server, credentials: .root) { _, client in
             try await client.enableUsers()

@@ -81,7 +81,7 @@ import Testing
         #expect(late?.message.contains("Connection refused") == true)
     }
 
-    /// findings/credentials-before-auth.sh and findings/login-ends-after-five-minutes.sh
+    /// Some clients cannot connect while authentication is off, or do not log in again when a token has ended.
     @Test(arguments: servers) func aPasswordWorksBeforeAndAfterEveryChangeOfTokens(server: Server) async throws {
         try await withCluster(server, credentials: .root) { cluster, root in
             let client = try makeClient(cluster.endpoints) { $0.credentials = .app }
@@ -103,7 +103,7 @@ import Testing
         }
     }
 
-    /// findings/new-user-stops-the-others.sh
+    /// In etcd, any change of users or roles invalidates all JWTs.
     @Test(arguments: servers) func aNewUserDoesNotStopClientsWithJWTs(server: Server) async throws {
         let files = try await Certificates()
         let token = "--auth-token=jwt,priv-key=\(files.path)/app.key,sign-method=ES256"

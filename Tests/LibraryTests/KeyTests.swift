@@ -29,7 +29,7 @@ import Testing
         }
     }
 
-    /// findings/prefix-takes-its-neighbours.sh
+    /// A naive end of the range would also cover the keys after such a prefix.
     @Test(arguments: servers) func aPrefixThatEndsWith255LeavesItsNeighboursAlone(server: Server) async throws {
         try await withCluster(server) { _, client in
             let keys = [[0x61, 0xFF], [0x61, 0xFF, 0xFF, 1], [0x62], [0xFF, 0xFF]].map { Key(bytes: Data($0)) }
@@ -95,13 +95,13 @@ import Testing
                 Transaction(if: [.absent("k9")]) { Get(.prefix("k")) }
             }
             #expect(!second.succeeded && second.keyValues.map(\.key) == ["k1", "k2"] && second["k2"]?.value == "2")
-            // findings/compare-of-a-missing-value.sh: the name of the condition says it.
+            // Every compare of a missing value fails, and the name of the condition says so.
             #expect(try await !client.transaction(if: .existingValue(of: "k9", .notEqual, "x")) {}.succeeded)
             #expect(try await [client.create("k1", ""), client.create("k9", "")] == [false, true])
         }
     }
 
-    /// findings/replace-drops-the-lease.sh
+    /// A plain put removes the key's lease.
     @Test(arguments: servers) func changingAValueKeepsItsLease(server: Server) async throws {
         try await withCluster(server) { _, client in
             let lease = try await client.leases.grant(ttl: .seconds(600))
@@ -140,7 +140,7 @@ import Testing
         }
     }
 
-    /// findings/refresh-of-an-ended-lease.sh and findings/lease-id-from-json.sh
+    /// etcd responds to such a renewal with a TTL of 0, and not with an error.
     @Test(arguments: servers) func renewingAnEndedLeaseThrows(server: Server) async throws {
         try await withCluster(server) { cluster, client in
             let lease = try await client.leases.grant(ttl: .milliseconds(59_500))

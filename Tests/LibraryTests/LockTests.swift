@@ -5,7 +5,6 @@ import ServiceLifecycle
 import Testing
 
 @Suite(.withRealServers, .serialized, .timeLimit(.minutes(2))) struct LockTests {
-    /// findings/all-waiters-get-the-lock.sh and findings/lock-and-its-retries.sh
     @Test(arguments: servers) func waitersGetTheLockOneByOneWithAscendingTokens(server: Server) async throws {
         try await withCluster(server) { _, client in
             let steps = Log<Revision>()
@@ -25,7 +24,7 @@ import Testing
         }
     }
 
-    /// findings/locks-of-one-name.sh
+    /// Clients exclude each other only if they use the same keys for a lock.
     @Test(arguments: servers) func theLockExcludesEtcdctlInBothDirections(server: Server) async throws {
         try await withCluster(server) { cluster, client in
             let flag = "\(cluster.directory)/flag"
@@ -46,8 +45,6 @@ import Testing
         }
     }
 
-    /// findings/body-without-its-lock.sh, findings/refused-thread-ends-the-lock.sh and
-    /// findings/lock-without-a-time-limit.sh
     @Test(arguments: servers) func aHolderOutlivesItsTTLAndThoseWhoGiveUp(server: Server) async throws {
         try await withCluster(server) { _, client in
             try await client.withLock("job", ttl: .seconds(3)) { lock async throws in
@@ -59,7 +56,7 @@ import Testing
         }
     }
 
-    /// findings/lock-inside-another-name.sh
+    /// With etcdctl, the lock `jobs` waits while `jobs/backup` is held.
     @Test(arguments: servers) func locksWhoseNamesArePathsAreIndependent(server: Server) async throws {
         try await withCluster(server) { _, client in
             try await client.withLock("jobs", timeout: .zero) { _ in
@@ -71,7 +68,7 @@ import Testing
         }
     }
 
-    /// findings/command-outlives-its-lock.sh
+    /// Under `etcdctl lock`, a program keeps running after the lock is lost.
     @Test(arguments: servers) func aHolderThatIsCutOffStopsBeforeTheNextBegins(server: Server) async throws {
         try await withCluster(server) { cluster, client in
             let link = try await Link(to: cluster.members[0])
@@ -129,7 +126,7 @@ import Testing
         }
     }
 
-    /// findings/full-store-keeps-its-locks.sh
+    /// Above its quota, etcd rejects every transaction, even one that only deletes.
     @Test(arguments: servers) func aFullStoreStillReleasesALock(server: Server) async throws {
         try await withCluster(server, "--quota-backend-bytes=2000000") { _, client in
             try await client.withLock("job", ttl: .seconds(600)) { _ in

@@ -20,7 +20,6 @@ import Testing
         }
     }
 
-    /// findings/watch-ends-in-silence.sh
     @Test(arguments: servers) func aWatchResumesAfterARestart(server: Server) async throws {
         try await withCluster(server) { cluster, client in
             try await client.withWatch(.all) { watch in
@@ -68,7 +67,7 @@ import Testing
         }
     }
 
-    /// findings/watch-from-compacted-revision.sh
+    /// etcd 3.5.1 accepts a watch at the compacted revision, but omits a delete that was made there.
     @Test(arguments: servers) func aDeleteAtTheCompactedRevisionIsNotLostInSilence(server: Server) async throws {
         try await withCluster(server) { _, client in
             let known = try await client.put("k", "1")
@@ -83,7 +82,7 @@ import Testing
         }
     }
 
-    /// findings/resume-after-a-restore.sh
+    /// A restored etcd continues at the revision of its backup, so a watch that resumes would miss writes.
     @Test(arguments: servers, [0, 5])
     func aRestoreEndsAWatchAndRefillsACache(server: Server, writesAfterwards: Int) async throws {
         try await withCluster(server) { cluster, client in
@@ -107,7 +106,6 @@ import Testing
         }
     }
 
-    /// findings/mirror-keeps-deleted-keys.sh
     @Test(arguments: servers) func aCacheListsAgainAfterACompaction(server: Server) async throws {
         try await withCluster(server) { cluster, client in
             let link = try await Link(to: cluster.members[0])
@@ -126,7 +124,7 @@ import Testing
         }
     }
 
-    /// findings/denied-watch-ends-another.sh
+    /// In etcd 3.5.1, a denied watch silences the first watch on the same connection.
     @Test(arguments: servers) func aDeniedWatchLeavesTheOthersAlone(server: Server) async throws {
         try await withCluster(server, credentials: .app) { _, client in
             try await client.enableUsers()

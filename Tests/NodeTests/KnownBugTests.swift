@@ -1,5 +1,4 @@
-// Data bugs that etcd had between log, backend and state. Numbers are issues of etcd; docs/internals/etcd-data-bugs.md lists them
-// all.
+// Data bugs that etcd had between log, backend and state. Numbers are issues of etcd.
 
 import Foundation
 import MoonraftBase

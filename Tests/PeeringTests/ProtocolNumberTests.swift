@@ -1,4 +1,4 @@
-// The numbers of docs/internals/peer-protocol.md. Both ends of a test share the code, so only fixed bytes show that a member
+// The numbers of the peer protocol. Both ends of a test share the code, so only fixed bytes show that a member
 // still understands those of other releases.
 import MoonraftFormats
 import MoonraftRaftCore

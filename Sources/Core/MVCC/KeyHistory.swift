@@ -8,6 +8,8 @@
 // 5, 7, 9 (tombstone).
 //
 // The items begin at `first`, so compaction can remove a long history in small steps without moving the rest.
+//
+// The value's length is here so that a report of usage need not read the database, which may not be in memory.
 
 /// A version of a key, without its value.
 package struct KeyVersion: Equatable, Sendable {

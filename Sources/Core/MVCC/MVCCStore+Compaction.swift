@@ -1,5 +1,8 @@
 // Compaction. It takes effect logically at once. The records are deleted in small steps, so no apply batch waits
 // long.
+//
+// It goes as far as the oldest running read allows. If it waited for all reads below its revision, slow reads in a row
+// could stop it forever.
 
 import HeapModule
 

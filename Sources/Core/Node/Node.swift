@@ -1,4 +1,19 @@
 // The running node: opens the data directory, starts the threads in order and stops them in reverse.
+//
+// A member has these threads. Most work moves between them as a message, through the mailbox, an outbox or a bounded
+// queue.
+//
+// - Event loops own the connections of clients, with their watchers and plugin VMs. There is one fewer than there are
+//   cores, because the other threads need a core too.
+// - The peer loop owns the connections to other members, so a flood of requests cannot delay heartbeats.
+// - The replica's thread runs timers, long work, and every turn that no other thread runs (ReplicaTurns.swift).
+// - The WAL thread owns the log files, and the backend thread the LMDB writer.
+// - The plugin thread runs the hooks for events, audit records, metrics and health.
+// - Long ranges, hashes, TLS handshakes and passwords each have a `Worker`. The scrub, the checkpoints of the index,
+//   the log output and each subscription of a module have a thread too.
+// - Work that is long or can hang, such as a defragmentation or the lookup of a host name, gets a temporary thread.
+//
+// No thread spins before it sleeps, because that costs CPU time and does not lower the latency.
 
 import Glibc
 import MoonraftBase

@@ -1,7 +1,10 @@
-// A checkpoint of the key index of a large store, so that a start need not read all records (docs/internals/storage-format.md,
-// section 2.3).
+// A checkpoint of the key index of a large store, so that a start need not read all records.
 //
 // The file is only a cache. It is not synced, and the member indexes its records again if anything about it is in doubt.
+//
+// Writes continue during a checkpoint, so it has all records below the revision at its beginning, and some later ones.
+// A start adds the other records, and repeats the last compaction in the index. A checkpoint is of no use once a
+// compaction has passed its beginning, because that could have deleted a tombstone that the index needs.
 
 import CMoonraftSupport
 import Glibc

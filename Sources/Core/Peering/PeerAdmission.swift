@@ -1,5 +1,15 @@
 // Decides who may connect. It is a pure function. Both sides check: the acceptor checks the hello, and the dialler
 // checks the welcome. A foreign process at a member's URL therefore does no harm.
+//
+// The acceptor admits an unknown peer if the peer's `membership_index` is higher than its own. It dials the URLs in the
+// Hello message to send its responses. Once it knows the membership at that index, its log decides. An emptied data
+// directory knows at most the initial membership, so it is never admitted this way.
+//
+// With TLS, the certificates are checked before the Hello message. The dialler checks that the acceptor's certificate
+// is valid for the host in the URL. The acceptor checks the dialler's, if it asks for one. After the hello it also
+// checks that this certificate is valid for the remote address or for a host in the peer URLs of the member that
+// `member_id` names. The URLs are those of the membership, not those in the Hello message; only for a member that was
+// added meanwhile, the URLs of the Hello message are used. For a lookup, the host of any member is enough.
 
 import MoonraftBase
 import MoonraftRaftCore

@@ -1,5 +1,12 @@
 // The interface of the peer transport, for any thread. The work is done on one event loop (PeerHub.swift).
-// docs/internals/peer-protocol.md describes the protocol.
+// docs/internals/storage-format.md describes the protocol.
+//
+// When a process ends, its kernel closes its connections. So once the connections to and from a peer have both closed,
+// a member dials each of its URLs without a backoff. If no attempt gets a welcome, it reports the peer as gone. Any
+// failure counts, because a proxy or a dying process may accept a connection and then close it. A process is also gone
+// when another one connects under its id.
+//
+// A proxy in front of a peer does not carry the connections that this peer dials. Its restart is therefore no evidence.
 
 import MoonraftBase
 import MoonraftDisk

@@ -1,4 +1,4 @@
-// The one-way steps from each format of the database to the next (docs/internals/storage-format.md, section 6).
+// The one-way steps from each format of the database to the next (docs/internals/storage-format.md#format-versions).
 //
 //   1 to 2   values get checksums, and the file gets a summary
 //   2 to 3   records may be compressed with zstd; nothing has to change

@@ -8,7 +8,7 @@
 // For information on using the generated types, please see the documentation:
 //   https://github.com/apple/swift-protobuf/
 
-// The link between etcd and Moonraft (docs/getting-started/trial.md, way-back.md). `moonctl` runs the link, and tells the
+// The link between etcd and Moonraft (docs/getting-started/from-etcd.md). `moonctl` runs the link, and tells the
 // cluster how far it has come. The service also has the method Import, whose messages are in formats/state.proto.
 
 #if canImport(FoundationEssentials)

@@ -8,7 +8,7 @@
 // For information on using the generated types, please see the documentation:
 //   https://github.com/apple/swift-protobuf/
 
-// The settings of a running cluster (docs/operating/settings.md). Only administrators may make these calls.
+// The settings of a running cluster (docs/operating/cluster.md). Only administrators may make these calls.
 // Values are written as in a TOML file, so strings have their quotes.
 
 import SwiftProtobuf

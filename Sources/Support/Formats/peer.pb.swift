@@ -8,7 +8,7 @@
 // For information on using the generated types, please see the documentation:
 //   https://github.com/apple/swift-protobuf/
 
-// The handshake between members (docs/internals/peer-protocol.md). Never change or reuse a number.
+// The handshake between members (docs/internals/storage-format.md). Never change or reuse a number.
 
 #if canImport(FoundationEssentials)
 import FoundationEssentials

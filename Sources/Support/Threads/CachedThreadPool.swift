@@ -1,6 +1,5 @@
 // Once glibc's allocator has made all its arenas, it gives each new thread the next one, and each arena keeps the large
-// buffers that were freed in it. With a new thread for each job, a member would keep those buffers once for each arena
-// (findings/glibc-arenas-keep-buffers-of-ended-threads.sh).
+// buffers that were freed in it. With a new thread for each job, a member would keep those buffers once for each arena.
 
 import MoonraftBase
 import Synchronization

@@ -3,7 +3,7 @@ import Synchronization
 /// A closure that one thread sets and any thread calls. Until it is set, a call does nothing.
 ///
 /// Do not put a closure into a `Mutex` directly or in a tuple. Each `withLock` would wrap it in two more thunks, until its
-/// call overflows the stack (findings/mutex-wraps-closure.sh). A closure in a struct stays as it is.
+/// call overflows the stack. A closure in a struct stays as it is.
 package final class Callback<Argument>: Sendable {
     private struct Stored {
         let body: @Sendable (Argument) -> Void

@@ -229,7 +229,7 @@ moonraft_curl_response moonraft_curl_send(
     }
     curl_easy_setopt(handle, CURLOPT_HTTPHEADER, client->headers);
     curl_easy_setopt(handle, CURLOPT_HTTP_VERSION, (long)(client->uses_http2 ? CURL_HTTP_VERSION_2_PRIOR_KNOWLEDGE : CURL_HTTP_VERSION_1_1));
-    // libcurl 7.88 fails the second request on an HTTP/2 connection without TLS (findings/second-call-without-tls.sh).
+    // libcurl 7.88 fails the second request on an HTTP/2 connection without TLS.
     if (client->uses_http2 && curl_strnequal(url, "http:", 5)) curl_easy_setopt(handle, CURLOPT_FORBID_REUSE, 1L);
     curl_easy_setopt(handle, CURLOPT_NOSIGNAL, 1L);
     curl_easy_setopt(handle, CURLOPT_CONNECTTIMEOUT, silence_seconds < MAX_CONNECT_SECONDS ? silence_seconds : (long)MAX_CONNECT_SECONDS);

@@ -5,6 +5,8 @@
 // our own pcall raises it again when it sees the flag, and scripts do not get the functions that run code with the
 // hook off (xpcall, coroutines, finalizers, __close). The hook cannot see work inside C functions, so those
 // functions charge for it themselves.
+//
+// The budget of time counts the CPU time of the thread, because wall time would reject good writes on a busy machine.
 #include "internal.h"
 
 #include <stdio.h>

@@ -1,4 +1,6 @@
 // json.decode and json.get, which copy a tree or a part of it into Lua; json.array and json.is_array.
+//
+// json.decode builds all its tables at once, because tables that fill on demand would look empty to next and rawget.
 #include "json_tree.h"
 
 // `marker` is the index of the metatable of arrays.

@@ -1,5 +1,8 @@
 // Three members write one archive while a seed chooses the writes, the faults and the order of their steps
-// (docs/internals/archive.md#simulation). They read the log of one real node, because all members apply the same entries.
+// (`ArchiveChecker` has the rules). They read the log of one real node, because all members apply the same entries.
+//
+// A failure prints its seed. `MOONRAFT_ARCHIVE_SEEDS=42 make check SUITE=ArchiveSimulationTests` repeats it, although
+// the node commits its database by the real clock, so a seed can occasionally take another course.
 
 import MoonraftBase
 import MoonraftKVCodec

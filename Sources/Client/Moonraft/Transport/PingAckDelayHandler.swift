@@ -4,7 +4,7 @@ import NIOCore
 ///
 /// etcd measures the link with a ping for each request, unless its last ping is still unacknowledged. SwiftNIO closes a
 /// connection after 200 pings in 30 seconds, and grpc-swift has no setting for that limit. With the delay, etcd sends
-/// at most 170 (findings/two-hundred-requests.sh).
+/// at most 170.
 final class PingAckDelayHandler: ChannelOutboundHandler {
     typealias OutboundIn = IOData
     typealias OutboundOut = IOData

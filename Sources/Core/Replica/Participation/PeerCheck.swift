@@ -1,4 +1,18 @@
 // Compares a peer's Hello with this member's own data. These are pure functions; `Participation` draws the consequences.
+//
+// The acceptor compares the incarnations in the Hello message with those in `DATA/member/roster`. It makes the peer's
+// incarnation durable before it accepts the peer, so a vote or an acknowledgement counts only if it comes from a
+// recorded data directory. A recorded incarnation never changes.
+//
+// A member also adopts what the peer knows about other members. A member that was away, or has just joined, therefore
+// learns all incarnations on its first connection, also those of members that its log does not name yet.
+//
+// After an import from etcd no incarnation is known. An empty member is then rejected if the membership shows that its
+// id has taken part.
+//
+// A forced member and a cluster that has removed it do not dial each other. So the forced member looks up the peers
+// that its settings name. If one does not list it, it sends that peer a hello for a control connection. The peer
+// rejects it with code 9, but learns the lineage.
 
 import MoonraftBase
 import MoonraftRaftCore

@@ -1,5 +1,5 @@
 // The bytes of one peer message. They are part of the peer protocol: a change of meaning needs a new
-// protocol version (docs/internals/peer-protocol.md).
+// protocol version (docs/internals/storage-format.md).
 //
 //   byte 0     kind, below
 //   byte 1     from, 8 bytes little endian

@@ -1,3 +1,8 @@
+// Between close members, both followers confirm a read index, and both learn of a commit at once. Asking only a quorum
+// would save two of a read's seven wake-ups, but a read would then wait for a heartbeat whenever that follower stalls.
+// Telling followers of a commit with the next message would save two of a put's wake-ups, but would delay their
+// watchers.
+
 import MoonraftBase
 import MoonraftRaftCore
 

@@ -1,4 +1,26 @@
-// Finds the revision that a time means (docs/internals/archive.md#times).
+// Finds the revision that a time means.
+//
+// The leader adds its wall clock to the first entry of each second. The state machine keeps these times in a sparse
+// table (`RevisionTimes`), which undo, restore, history and periodic compaction read. The table is not part of the
+// running hash.
+//
+// Each time also says how many seconds have at least passed since the previous one, by a monotonic clock (`LogClock`).
+// A new leader counts from the moment at which it applied that one. If the wall clock has moved by another amount, the
+// table records a step. A step forwards may be only downtime. A step back proves that a clock was wrong, so even an
+// idle leader writes an entry for it. A difference of one second counts as rounding, unless such differences add up, as
+// they do if a clock runs fast.
+//
+// - From a time to a revision. A step back of more than five seconds puts rows in doubt: back to the step that put the
+//   clock ahead, on to the one that corrected it, or else all earlier ones. A time is rejected if it falls among those
+//   rows by any clock, if it was shown twice, or if it is near a step back. Near is the size of the step, up to an
+//   hour, or one second on a side where the error is known to end.
+// - A restore asks the table of the newest state in the archive, because a step is known only afterwards. It then
+//   replays to the exact second (`TimeGoal`).
+// - A clock that is still ahead has left no step back. A member or a command notices it if the newest time is in its
+//   own future.
+// - Periodic compaction subtracts the steps. The remaining time passes like real time, so no step can shorten the
+//   retention, and none delays a compaction. A restart loses only the time since the last entry. Where the table has no
+//   times, after an import, each member's own samples of the revision serve.
 
 /// The state at the beginning of a second.
 package struct PointInTime: Equatable, Sendable {

@@ -1,4 +1,4 @@
-// A record of bucket `key` with its author (docs/internals/storage-format.md, section 2.7):
+// A record of bucket `key` with its author:
 //
 //   2 · length of the author, a varint · author · a plain or compressed record
 //

@@ -1,4 +1,4 @@
-// The checksums of stored records (docs/internals/storage-format.md, section 2.4).
+// The checksums of stored records.
 //
 // LMDB has no checksums, so each value has a trailer. Numbers are little-endian CRC32C:
 //

@@ -1,4 +1,4 @@
-// Compressed records of bucket `key` (docs/internals/storage-format.md, section 2.5):
+// Compressed records of bucket `key`:
 //
 //   1 · length of the plain value u32 · CRC32C of the plain record u32 · the KeyValue, whose value is an LZ4 block
 //

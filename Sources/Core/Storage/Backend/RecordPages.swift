@@ -1,5 +1,15 @@
 // Finds the pages of records without touching a page that is not in memory. LMDB has no call for that, so this code follows its
 // tree. BackendFile.swift describes the format.
+//
+// LMDB reads through a memory map, and a thread that touches a missing page waits for the disk. The system's readahead
+// is off. Instead, a reader follows the tree to the pages of the records that it is about to need, asks `mincore` which
+// are missing, and has the system load them together. It does so only while the file is cold: while it exceeds half of
+// `limits.memory`, and for 30 s after a page was missing.
+//
+// Meanwhile a range moves to the range thread, a write waits before it is proposed, and the event loop of a watcher
+// does other work. Some reads still block their thread on a missing page: the reads of plugins and locks, those of a
+// write beyond its first 256 keys, and the value comparisons of a transaction on the members that did not receive it
+// from the client.
 
 import CMoonraftLMDB
 import MoonraftKVCodec

@@ -1,5 +1,5 @@
-// The format of a log segment, version 2. docs/internals/storage-format.md contains the same tables and explains how the log
-// survives a crash. Integers are little-endian.
+// The format of a log segment, version 2. docs/internals/storage-format.md explains how the log survives a crash.
+// Integers are little-endian.
 //
 // Segment file "SSSSSSSSSSSSSSSS-IIIIIIIIIIIIIIII.wal": sequence and first index in hexadecimal.
 //

@@ -1,5 +1,17 @@
 // Reads a log back and repairs its end. The caller decides whether an unreadable end is cut off; other damage is
 // rejected. docs/internals/storage-format.md, "Recovery", explains the rules.
+//
+// With p as the offset where reading has stopped, the repair has three steps:
+//
+// 1. The bytes from the last good record's `durable` to p are written again and synced. They may exist only in the page
+//    cache, even as clean pages after a failed fdatasync. Raft builds on what replay returns, so it must be durable. If
+//    the last segment has no records, the same is done to the end of the previous one.
+// 2. If the search found a record header of this segment behind p, zeros are written from p to the end of the area that
+//    such headers claim. Otherwise these leftovers could later look like proof against new batches, or like parts of
+//    them. A crash during this step leaves leftovers whose `durable` is still ≤ p, so the next recovery cuts at p
+//    again. Other bytes behind p are erased too: in a new file all of them, in a recycled file those in the block of p.
+// 3. The directory and its parent are synced, because an interrupted creation may have left names that are visible but
+//    not durable.
 
 import MoonraftBase
 import MoonraftDisk

@@ -1,8 +1,18 @@
-// Decides why the records of the last segment end where they do. docs/internals/storage-format.md, "The last batch",
-// has the rules as a table.
+// Decides why the records of the last segment end where they do.
 //
 // An unfinished write leaves whole sectors as they were before: zeros, or records from an earlier use of the file.
 // Damage changes bytes of a sector that was written.
+//
+// These cases remain ambiguous:
+//
+// - A disk that loses a synced sector and returns zeros or its earlier content. This looks exactly like a torn write.
+//   So does damage of several bits in a record whose value fills a sector with zeros. The member notices the loss if
+//   the database has the entry, or if the leader still knows that the member had it. Otherwise it votes as if it had
+//   never acknowledged the entry. If no trace of the batch is left and only the leader knows of it, the member stops.
+// - A sector from the middle of a long value in a recycled file. It may be old or damaged, so the cause is unknown. A
+//   torn write of this kind costs as much as damage.
+// - A torn record can match by chance with one flipped bit, and then counts as damage. The probability is 1 in 500,000
+//   for each KiB of the record.
 
 import CMoonraftSupport
 import MoonraftDisk

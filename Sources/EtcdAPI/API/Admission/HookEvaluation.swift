@@ -1,3 +1,11 @@
+// A request passes through each hook once, so plugins cannot trigger each other in a loop. The exception is a hook that
+// writes a key that an earlier plugin has written: it runs again, and then reads that plugin's value. Hooks that
+// maintain derived keys run as late as possible. If an expiry or a step of a job adds only derived keys, plugins that
+// write nothing are skipped, so that a policy for clients cannot block the upkeep of an index.
+//
+// A hook cannot wait. If it needs a read index or the response of a provider, it is stopped, and all hooks of the
+// request run again afterwards. Most policies read for few requests, so the others do not pay for a heartbeat round.
+
 import MoonraftBase
 import MoonraftKVCodec
 import MoonraftNode

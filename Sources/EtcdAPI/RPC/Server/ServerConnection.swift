@@ -1,3 +1,6 @@
+// The server has its own HTTP/2 framing, and takes only HPACK from nghttp2, whose session allocates for each frame. A
+// server without push or priorities needs only a frame reader, windows, and two queues of streams.
+
 import NIOCore
 
 /// One HTTP/2 connection, between a socket and its calls.

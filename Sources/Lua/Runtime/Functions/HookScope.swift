@@ -1,3 +1,6 @@
+// Dry runs have Lua VMs of their own. A flag for one request could suppress the host's side effects, but not those on a
+// script's variables.
+
 import CMoonraftLua
 import MoonraftStateMachine
 

@@ -1,5 +1,8 @@
 // An object of changes is a series of zstd frames. Each holds one message `ArchivedChanges` (proto/formats/state.proto). So a member
 // merges objects by joining their frames.
+//
+// It merges them after 300 objects or 8 MiB, and keeps their frames in memory, because it could not decrypt them. It
+// deletes the small objects after it has listed their replacement and compared its checksum.
 
 import CMoonraftZstd
 import FoundationEssentials

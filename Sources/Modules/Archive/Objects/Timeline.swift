@@ -1,3 +1,20 @@
+// A timeline is one branch of the archive. Programs call it "history" in their flags and messages.
+//
+// Objects continue each other only within one `HISTORY`. A member continues a timeline if the incarnation of one of its
+// cluster's members has written to it. When a member takes over the changes, and before each base backup, it lists the
+// archive, catches up with the leader, and compares the two (`Timeline.isLeft`). It begins a new timeline if the
+// archive has one of these:
+//
+// - a later index or revision than the member;
+// - an index from before a forced new cluster;
+// - another entry at its last index, if the member still has that entry in memory;
+// - a revision that is older than the member's table of times allows. This table is replicated and survives restarts
+//   and compactions. Its old rows are sparser, so it shows a rollback for at least 64 times as long as the period that
+//   was lost.
+//
+// A member deletes only objects of the timeline that it continues. It orders base backups by revision and steady time,
+// because clocks can be wrong.
+
 import MoonraftBase
 import MoonraftRaftCore
 

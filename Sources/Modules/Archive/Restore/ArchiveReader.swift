@@ -1,5 +1,13 @@
 // Restores a state from an archive: it takes a base backup, and applies the later entries through the state machine. No server runs
 // meanwhile, so no lease expires and no plugin decides again.
+//
+// The reader never chooses between timelines. Names cannot show which cluster ran at some time, because an idle one
+// archives no changes and old objects expire.
+//
+// Members merge and delete objects while a command reads the archive. They write the replacement first, and they delete
+// a base backup before its changes. The reader takes no lock. A list can miss both an object and its replacement, so
+// `ArchiveReader` joins two lists. If a listed object has been merged or has expired, it lists again, at most three
+// times. Any other missing object is an error.
 
 import Glibc
 import MoonraftBase

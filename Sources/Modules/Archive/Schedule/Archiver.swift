@@ -1,5 +1,5 @@
 // Writes the archive of backups (`backup.folder`): a base backup now and then, and the committed changes every second. Each has
-// a thread of its own, so the changes go on during a long copy. docs/internals/archive.md has the rules.
+// a thread of its own, so the changes go on during a long copy. WriterChoice.swift says which member writes.
 
 import MoonraftBase
 import MoonraftNode

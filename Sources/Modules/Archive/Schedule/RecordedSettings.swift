@@ -1,3 +1,13 @@
+// Each member records its own `keep`, retention and recipients in the archive, and reads those of the other current
+// members from each list.
+//
+// - The longest retention applies.
+// - The recipients are those of most members, or else those of the newest base backup. A member with other ones does
+//   not write, unless it has `every-member`. A member with none takes the recorded ones. If nobody has any, an
+//   encrypted archive takes nothing.
+// - For three seconds after its start, a member of a larger cluster writes no plain text into a new archive, so the
+//   others can record theirs.
+
 import MoonraftBase
 import MoonraftCryptography
 

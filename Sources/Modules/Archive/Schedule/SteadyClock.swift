@@ -1,3 +1,7 @@
+// No wall clock decides the age of a base backup. For one from before the member's start, the log's steady time counts
+// if it says more than the member's monotonic clock. Time that neither has measured, such as a downtime of all members,
+// does not count, so backups then stay longer.
+
 import MoonraftBase
 
 /// The time by which base backups age, in milliseconds. It never passes faster than real time, whatever the wall clocks do. Pure.

@@ -1,3 +1,25 @@
+// The only member of a cluster writes, and with `every-member` each one does. Otherwise the named record
+// `archive-writer` names the writer (`WriterRecord`). The leader sets it by compare-and-swap. It takes the reachable
+// followers in the order of their ids, and itself last. It names the next one if the writer
+//
+// - is not reachable, or has been removed;
+// - reports a failure, or that it lacks the next entries;
+// - has not reported new entries for `change-interval` and ten seconds, or anything for two intervals and ten minutes.
+//
+// If the store fails for all, each writer gets more time, up to a minute. A leader whose file has no shared archive
+// names nobody, so a follower names itself after three times as long. Without a quorum the writer stays.
+//
+// The writer adds its report to the same record, at most every two seconds: the last archived entry, the newest window
+// and the last proof. These entries are archived too, but cause no further report, so an idle cluster comes to rest.
+//
+// A member takes the entries from its Raft log in memory. Every member keeps them until the writer has reported them,
+// within the log's usual bound. A writer that lacks the next entries after a restart or a snapshot leaves a gap only
+// after each reachable voter has been named. Before a base backup, a read index proves that the member has every
+// acknowledged write and is still the writer.
+//
+// A former writer may finish its upload, so objects can overlap. They agree, because they hold only committed entries.
+// It deletes no backup once it has learned of its successor, and before that only what has expired.
+
 import MoonraftBase
 import MoonraftRaftCore
 
