@@ -82,6 +82,13 @@ import Testing
         local function numbers() return list_of(function() return random(50) end, pick{ 3, 20, 1000 }) end
         -- Above 100 elements Lua may choose pivots at random, and with them the order of equal elements.
         local function records() return list_of(ranked, random(100)) end
+        local function texts() return list_of(short, pick{ 2, 7, 100 }) end
+        -- Some of these are equal but can be told apart, and some are the same only when they are rounded.
+        local function mixed()
+          local some = { 1, 1.0, 0, 0.0, -0.0, 0.5, -1 / 0, 2.0 ^ 53, (1 << 53) + 1, 1 << 53, math.mininteger, 0 / 0 }
+          local chosen = { pick(some), pick(some), pick(some) }
+          return list_of(function() return pick(chosen) end, random(30))
+        end
         local function by_rank()
           return pick{ function(a, b) return a.rank < b.rank end, function(a, b) return a.rank <= b.rank end, rawequal }
         end
@@ -117,7 +124,7 @@ import Testing
           { table.pack, anything, anything }, { table.sort, records, by_rank }, { sorted, numbers },
           { table.sort, function() return list_of(element, 30) end }, { next, list, small }, { rawget, list, anything },
           { setmetatable, list, metatable }, { pcall, callable, anything, anything }, { os.time, moment },
-          { os.date, date, integer },
+          { os.date, date, integer }, { table.sort, texts }, { table.sort, mixed },
         }
 
         local function probe(seed)

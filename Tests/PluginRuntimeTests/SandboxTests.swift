@@ -75,6 +75,7 @@ import Testing
         ("move", "table.move(t, 1, 1500, 2)"),
         ("unpack", "for i = 1, 4 do select('#', table.unpack(t)) end"),
         ("sort", "table.sort(t)"),
+        ("a sort that fails at once", "t[1500] = {} pcall(table.sort, t)"),
         ("sort with a function of the library", "table.sort({ u:byte(1, 500) }, math.ult)"),
         ("insert into a proxy", "table.insert(setmetatable({}, { __len = function() return 2000 end }), 1, 'v')"),
         ("concat of a proxy", "table.concat(setmetatable({}, { __index = t }), '', 1, 1500)"),

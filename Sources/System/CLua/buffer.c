@@ -24,6 +24,12 @@ int buffer_append(buffer *b, const void *bytes, size_t count) {
 
 int buffer_byte(buffer *b, uint8_t byte) { return buffer_append(b, &byte, 1); }
 
+void buffer_clear(buffer *b) {
+    enum { MAX_KEPT_BYTES = 1 << 20 };
+    if (b->capacity > MAX_KEPT_BYTES) buffer_free(b);
+    b->count = 0;
+}
+
 void buffer_free(buffer *b) {
     free(b->bytes);
     b->bytes = NULL;

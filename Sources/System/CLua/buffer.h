@@ -15,6 +15,8 @@ typedef struct {
 int buffer_reserve(buffer *b, size_t more);
 int buffer_append(buffer *b, const void *bytes, size_t count);
 int buffer_byte(buffer *b, uint8_t byte);
+// Empties the buffer, and releases its memory if that is large.
+void buffer_clear(buffer *b);
 void buffer_free(buffer *b);
 
 #endif

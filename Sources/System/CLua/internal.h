@@ -120,6 +120,8 @@ struct moonraft_vm {
     // The result of json_tree_of, and what the running check of a schema has evaluated.
     buffer tree;
     buffer marks;
+    // What is being sorted: the elements of a list, or the members of the maps that an encoder is in.
+    buffer entries;
 
     uint32_t present;
     // The hooks that are functions of the host.

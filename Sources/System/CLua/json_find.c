@@ -7,8 +7,6 @@
 #include <stdlib.h>
 
 enum {
-    // The scratch space for a larger text is released at once.
-    MAX_KEPT_BYTES = 1 << 20,
     // A number that needs more zeros to be written in full gets an exponent.
     MAX_ZEROS = 64,
 };
@@ -190,7 +188,7 @@ int json_find(lua_State *L) {
     } else {
         vm_fail(L, "%s at byte %d", json_problem(&s.parser), (int)(s.parser.p - copy) + 1);
     }
-    if (scratch->capacity > MAX_KEPT_BYTES) buffer_free(scratch);
+    buffer_clear(scratch);
     vm_charge(L, s.parser.values);
     return is_json ? 1 : 2;
 }

@@ -13,7 +13,7 @@ static void add(lua_State *L, json_node node) {
     if (vm->tree.count >= vm->cap || !buffer_append(&vm->tree, &node, sizeof node)) vm_exceed(L, MOONRAFT_MEMORY);
 }
 
-static json_node scalar(lua_State *L, int index) {
+json_node json_scalar_of(lua_State *L, int index) {
     size_t count;
     switch (lua_type(L, index)) {
     case LUA_TLIGHTUSERDATA: return (json_node){JSON_NULL, .integer = 0};
@@ -32,7 +32,7 @@ static json_node scalar(lua_State *L, int index) {
 // Adds the value on top of the stack, and pops it. Returns 0 if it is nested too deep.
 static int add_value(lua_State *L, int depth) {
     size_t position = node_count(L);
-    add(L, scalar(L, -1));
+    add(L, json_scalar_of(L, -1));
     if (lua_istable(L, -1)) {
         if (depth >= MAX_JSON_DEPTH) return 0;
         luaL_checkstack(L, 8, NULL);
@@ -46,7 +46,7 @@ static int add_value(lua_State *L, int depth) {
         } else {
             for (lua_pushnil(L); lua_next(L, -2); container.count++) {
                 if (lua_type(L, -2) != LUA_TSTRING) container.type = JSON_OTHER;
-                add(L, scalar(L, -2));
+                add(L, json_scalar_of(L, -2));
                 if (!add_value(L, depth + 1)) return 0;
             }
         }
@@ -79,11 +79,6 @@ const json_node *json_member(lua_State *L, const json_node *object, const char *
 
 int json_is_whole(const json_node *value) {
     return value->type == JSON_INTEGER || (value->type == JSON_FLOAT && fmod(value->number, 1) == 0);
-}
-
-long double json_number(const json_node *number) {
-    _Static_assert(__LDBL_MANT_DIG__ >= 64, "every integer must fit");
-    return number->type == JSON_INTEGER ? (long double)number->integer : (long double)number->number;
 }
 
 int json_equal(lua_State *L, const json_node *a, const json_node *b) {

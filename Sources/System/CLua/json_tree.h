@@ -48,8 +48,22 @@ static inline int json_is_text(const json_node *string, const char *text, size_t
 
 // Orders strings by their bytes, as Lua does.
 static inline int json_compare_texts(const json_node *a, const json_node *b) {
+    if (a->count && b->count && *a->text != *b->text) return (uint8_t)*a->text - (uint8_t)*b->text;
     int order = memcmp(a->text, b->text, a->count < b->count ? a->count : b->count);
     return order ? order : (a->count > b->count) - (a->count < b->count);
+}
+
+// Exact for every number.
+static inline long double json_number(const json_node *number) {
+    _Static_assert(__LDBL_MANT_DIG__ >= 64, "every integer must fit");
+    return number->type == JSON_INTEGER ? (long double)number->integer : (long double)number->number;
+}
+
+// Orders two strings or two numbers. NaN equals nothing.
+static inline int json_compare(const json_node *a, const json_node *b) {
+    if (a->type == JSON_STRING) return json_compare_texts(a, b);
+    if ((a->type | b->type) == JSON_INTEGER) return (a->integer > b->integer) - (a->integer < b->integer);
+    return json_number(a) == json_number(b) ? 0 : json_number(a) < json_number(b) ? -1 : 1;
 }
 
 // json_parse.c
@@ -104,6 +118,8 @@ const char *json_problem(const json_parser *d);
 int json_read_scalar(json_parser *d, json_node *node);
 
 // json_tree.c
+// The node of the Lua value at `index`. A table is JSON_OTHER.
+json_node json_scalar_of(lua_State *L, int index);
 // The tree of the Lua value at `index`, which is valid until the next call. It refers to the strings of the value.
 // NULL if the value is nested too deep.
 const json_node *json_tree_of(lua_State *L, int index);
@@ -111,11 +127,27 @@ const json_node *json_tree_of(lua_State *L, int index);
 const json_node *json_member(lua_State *L, const json_node *object, const char *name, size_t count);
 // Whether it is an integer, also one that is written as a float.
 int json_is_whole(const json_node *value);
-// Exact for every number.
-long double json_number(const json_node *number);
 // Numbers are equal by value, and the order of members does not count.
 int json_equal(lua_State *L, const json_node *a, const json_node *b);
 // The same for equal values.
 uint64_t json_hash(lua_State *L, const json_node *value);
+
+// sort.c
+typedef struct {
+    json_node key;
+    json_node value;
+} json_entry;
+// Sorts the entries of the VM from position `first` on, by their keys: all strings, or all numbers. With `is_charged`, each
+// comparison is charged.
+void entries_sort(lua_State *L, size_t first, int is_charged);
+void entries_add(lua_State *L, json_node key, json_node value);
+static inline size_t entries_count(lua_State *L) { return vm_of(L)->entries.count / sizeof(json_entry); }
+// They move when entries are added or sorted.
+static inline json_entry *entries_at(lua_State *L, size_t position) { return (json_entry *)vm_of(L)->entries.bytes + position; }
+// The instructions that table.sort charges for a comparison that may read `count` bytes of each value.
+static inline uint64_t sort_comparison_cost(size_t count) { return 2 + count / 8; }
+// Sorts the list in argument 1 as table.sort does without a comparator. Returns 0 and leaves the list alone if only Lua's
+// own algorithm gives the same result.
+int sort_plain_list(lua_State *L);
 
 #endif

@@ -1,6 +1,6 @@
 // The table library. A metamethod can make a list of any length, and no hook runs while a function walks it. So the
 // functions that walk a list are our own, and charge for each element as they reach it.
-#include "internal.h"
+#include "json_tree.h"
 
 enum { READS = 1, WRITES = 2, MEASURES = 4 };
 
@@ -142,7 +142,7 @@ static int table_pack(lua_State *L) {
 
 // A comparator that charges for its call. Upvalue: the caller's comparator, or nil.
 static int charged_less(lua_State *L) {
-    vm_charge(L, 2 + (lua_type(L, 1) == LUA_TSTRING ? lua_rawlen(L, 1) / 8 : 0));
+    vm_charge(L, sort_comparison_cost(lua_type(L, 1) == LUA_TSTRING ? lua_rawlen(L, 1) : 0));
     if (lua_isnil(L, lua_upvalueindex(1))) {
         lua_pushboolean(L, lua_compare(L, 1, 2, LUA_OPLT));
     } else {
@@ -155,6 +155,7 @@ static int charged_less(lua_State *L) {
 
 // Each step of Lua's sort calls the comparator. The hook counts the instructions of one that is written in Lua.
 static int table_sort(lua_State *L) {
+    if (lua_istable(L, 1) && lua_isnoneornil(L, 2) && !has_metamethod(L, 1, "__len") && sort_plain_list(L)) return 0;
     if (lua_gettop(L) > 0 && (lua_isnoneornil(L, 2) || lua_iscfunction(L, 2))) {
         lua_settop(L, 2);
         lua_pushcclosure(L, charged_less, 1);

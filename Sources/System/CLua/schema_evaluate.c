@@ -66,17 +66,11 @@ static int fail(const schema_step *step, const visit *v) { return fail_with(step
 // The argument at this position, if none before it is a container.
 static const json_node *argument(const schema_step *step, size_t position) { return step->values + 1 + position; }
 
-// Orders two strings or two numbers. NaN equals nothing.
-static int compare(const json_node *a, const json_node *b) {
-    if (a->type == JSON_STRING) return json_compare_texts(a, b);
-    return json_number(a) == json_number(b) ? 0 : json_number(a) < json_number(b) ? -1 : 1;
-}
-
 // The position of a string or number among the values, which are sorted and of its kind; -1 if it is not there.
 static int64_t position_of(const schema_step *step, const json_node *wanted) {
     for (int64_t low = 0, high = step->values->count; low < high;) {
         int64_t middle = (low + high) / 2;
-        int order = compare(wanted, argument(step, (size_t)middle));
+        int order = json_compare(wanted, argument(step, (size_t)middle));
         if (order == 0) return middle;
         if (order < 0) high = middle;
         else low = middle + 1;

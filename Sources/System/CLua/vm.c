@@ -56,6 +56,7 @@ void moonraft_vm_destroy(moonraft_vm *vm) {
     buffer_free(&vm->scratch);
     buffer_free(&vm->tree);
     buffer_free(&vm->marks);
+    buffer_free(&vm->entries);
     free(vm);
 }
 
