@@ -48,6 +48,42 @@ import Testing
             """#)
     }
 
+    @Test func numbersAreWrittenAsPrintfWritesThem() throws {
+        try PluginFixture().check(
+            #"""
+            for _, digits in ipairs{ 0, 1, 10, 99, -125, 1000001, 999999999999999, 1234567890123456, math.mininteger } do
+              eq(json.encode(digits), ('%d'):format(digits))
+              for power = -3, 12 do
+                local number = digits / 10 ^ power
+                local short = ('%.15g'):format(number)
+                eq(json.encode(number), tonumber(short) + 0.0 == number and short or ('%.17g'):format(number))
+              end
+            end
+            eq(json.encode(-0.0), '-0') eq(pcall(json.encode, { a = 0 / 0 }), false)
+            """#)
+    }
+
+    @Test func aStringIsEscapedAtEveryPosition() throws {
+        try PluginFixture().check(
+            #"""
+            for raw, escaped in pairs{ ['"'] = '\\"', ['\\'] = '\\\\', ['\0'] = '\\u0000', ['é'] = 'é', ['\127'] = '\127' } do
+              for count = 0, 17 do
+                local before, after = ('x'):rep(count), ('y'):rep(17 - count)
+                eq(json.encode(before .. raw .. after), '"' .. before .. escaped .. after .. '"')
+              end
+            end
+            """#)
+    }
+
+    @Test func nestedMapsAreSortedAlsoAfterAnError() throws {
+        try PluginFixture().check(
+            #"""
+            eq(pcall(json.encode, { a = 1, b = { c = print } }), false)
+            eq(json.encode{ b = { z = 1, [''] = { y = 2, x = 3 } }, ['é'] = {}, ab = { 4 }, a = 5 },
+              '{"a":5,"ab":[4],"b":{"":{"x":3,"y":2},"z":1},"é":{}}')
+            """#)
+    }
+
     @Test func theLargestValueCanBeReadChangedAndWritten() throws {
         let loop = try PluginFixture().loop(
             hook: "admit_validate",

@@ -132,16 +132,9 @@ static void budget_hook(lua_State *L, lua_Debug *unused) {
     if (vm->bytes > vm->cap / 4 * 3) note_place(vm);
 }
 
-int vm_charge_quietly(moonraft_vm *vm, uint64_t units) {
-    vm->used += units;
-    vm->since_clock += units;
-    if (vm->used <= vm->limit && vm->since_clock < 1000) return vm->violation != 0;
+int vm_check_budget(moonraft_vm *vm) {
     vm->since_clock = 0;
     return spent(vm);
-}
-
-void vm_charge(lua_State *L, uint64_t units) {
-    if (vm_charge_quietly(vm_of(L), units)) vm_raise_violation(L);
 }
 
 // A pcall that does not catch the error of a spent budget. A memory error also ends the call: otherwise a script

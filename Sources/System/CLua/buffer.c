@@ -4,8 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-int buffer_reserve(buffer *b, size_t more) {
-    if (more <= b->capacity - b->count) return 1;
+int buffer_grow(buffer *b, size_t more) {
     size_t wanted = b->capacity ? b->capacity * 2 : 256;
     while (wanted - b->count < more) wanted *= 2;
     uint8_t *bytes = realloc(b->bytes, wanted);

@@ -166,12 +166,21 @@ static inline size_t vm_longest_text(const moonraft_vm *vm) {
 void coverage_note(moonraft_coverage *coverage, lua_State *L, lua_Debug *event);
 
 // budget.c
-// Charges for work that the count hook cannot see. Raises an error when the budget is spent.
-void vm_charge(lua_State *L, uint64_t units);
-// The same without raising: returns 1 when the budget is spent. For matchers, which must unwind first.
-int vm_charge_quietly(moonraft_vm *vm, uint64_t units);
+// Reads the clock, and returns 1 when the budget is spent.
+int vm_check_budget(moonraft_vm *vm);
 // Raises the error of a spent budget, which scripts cannot catch.
 int vm_raise_violation(lua_State *L);
+// Charges for work that the count hook cannot see, and returns 1 when the budget is spent. For matchers, which must unwind
+// before they raise an error.
+static inline int vm_charge_quietly(moonraft_vm *vm, uint64_t units) {
+    vm->used += units;
+    vm->since_clock += units;
+    return vm->used <= vm->limit && vm->since_clock < 1000 ? vm->violation != 0 : vm_check_budget(vm);
+}
+// The same, but it raises the error.
+static inline void vm_charge(lua_State *L, uint64_t units) {
+    if (vm_charge_quietly(vm_of(L), units)) vm_raise_violation(L);
+}
 void vm_violate(moonraft_vm *vm, int kind);
 // Spends the budget and raises its error, for a library that reached a limit derived from the budget.
 int vm_exceed(lua_State *L, int kind);
@@ -295,13 +304,6 @@ void show_log_arguments(lua_State *L);
 size_t utf8_length(const unsigned char *p, const unsigned char *end);
 
 // json_encode.c, json_path.c, json_set.c, json_decode.c, json_find.c
-typedef struct {
-    const char *text;
-    size_t count;
-} json_key;
-// Sets `count` to the number of entries of a table. Returns NULL for an array. For a map it pushes the memory of its
-// sorted keys, and returns them. Raises an error for any other table.
-const json_key *json_push_keys(lua_State *L, int index, size_t *count);
 int json_encode(lua_State *L);
 // Makes argument 2, a path, an array of names and integers, and returns its length. Raises an error for any other value.
 lua_Integer json_read_path(lua_State *L, const char *function);

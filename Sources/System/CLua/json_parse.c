@@ -75,16 +75,10 @@ static int read_escape(json_parser *d) {
     return 1;
 }
 
-// Finds the next quote, backslash, control character or byte that is not ASCII. It tests eight bytes at a time; a
-// subtraction can mark a wrong byte only after one that is rightly marked.
 static const char *skip_plain(const char *p) {
-    const uint64_t ones = UINT64_C(0x0101010101010101);
-    _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "the first byte must be the lowest");
     for (;; p += 8) {
-        uint64_t word;
-        memcpy(&word, p, 8);
-        uint64_t marks = ((word ^ ones * '"') - ones) | ((word ^ ones * '\\') - ones) | (word - ones * ' ') | word;
-        if (marks &= ones * 0x80) return p + __builtin_ctzll(marks) / 8;
+        uint64_t marks = json_special_bytes(p);
+        if (marks) return p + __builtin_ctzll(marks) / 8;
     }
 }
 

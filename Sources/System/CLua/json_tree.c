@@ -1,8 +1,6 @@
 // Makes trees of Lua values, and compares and searches trees.
 #include "json_tree.h"
 
-#include <math.h>
-
 static json_node *node_at(lua_State *L, size_t position) { return (json_node *)vm_of(L)->tree.bytes + position; }
 
 static size_t node_count(lua_State *L) { return vm_of(L)->tree.count / sizeof(json_node); }
@@ -11,22 +9,6 @@ static void add(lua_State *L, json_node node) {
     moonraft_vm *vm = vm_of(L);
     vm_charge(L, 1);
     if (vm->tree.count >= vm->cap || !buffer_append(&vm->tree, &node, sizeof node)) vm_exceed(L, MOONRAFT_MEMORY);
-}
-
-json_node json_scalar_of(lua_State *L, int index) {
-    size_t count;
-    switch (lua_type(L, index)) {
-    case LUA_TLIGHTUSERDATA: return (json_node){JSON_NULL, .integer = 0};
-    case LUA_TBOOLEAN: return (json_node){JSON_BOOLEAN, .integer = lua_toboolean(L, index)};
-    case LUA_TSTRING: {
-        const char *text = lua_tolstring(L, index, &count);
-        return (json_node){JSON_STRING, (uint32_t)count, .text = text};
-    }
-    case LUA_TNUMBER:
-        if (lua_isinteger(L, index)) return (json_node){JSON_INTEGER, .integer = lua_tointeger(L, index)};
-        return (json_node){isnan(lua_tonumber(L, index)) ? JSON_OTHER : JSON_FLOAT, .number = lua_tonumber(L, index)};
-    default: return (json_node){JSON_OTHER, .integer = 0};
-    }
 }
 
 // Adds the value on top of the stack, and pops it. Returns 0 if it is nested too deep.

@@ -4,6 +4,7 @@
 
 #include "internal.h"
 
+#include <math.h>
 #include <string.h>
 
 // One bit each, so a set of types is a mask. JSON_OTHER is a Lua value that JSON cannot represent.
@@ -66,6 +67,33 @@ static inline int json_compare(const json_node *a, const json_node *b) {
     return json_number(a) == json_number(b) ? 0 : json_number(a) < json_number(b) ? -1 : 1;
 }
 
+// Tests eight bytes at once. The lowest bit that is set is in the first quote, backslash, control character or byte that is
+// not ASCII; a subtraction can mark a wrong byte only after one that is rightly marked.
+static inline uint64_t json_special_bytes(const char *p) {
+    const uint64_t ones = UINT64_C(0x0101010101010101);
+    _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "the first byte must be the lowest");
+    uint64_t word;
+    memcpy(&word, p, 8);
+    return (((word ^ ones * '"') - ones) | ((word ^ ones * '\\') - ones) | (word - ones * ' ') | word) & ones * 0x80;
+}
+
+// The node of the Lua value at `index`. A table is JSON_OTHER.
+__attribute__((always_inline)) static inline json_node json_scalar_of(lua_State *L, int index) {
+    size_t count;
+    switch (lua_type(L, index)) {
+    case LUA_TLIGHTUSERDATA: return (json_node){JSON_NULL, .integer = 0};
+    case LUA_TBOOLEAN: return (json_node){JSON_BOOLEAN, .integer = lua_toboolean(L, index)};
+    case LUA_TSTRING: {
+        const char *text = lua_tolstring(L, index, &count);
+        return (json_node){JSON_STRING, (uint32_t)count, .text = text};
+    }
+    case LUA_TNUMBER:
+        if (lua_isinteger(L, index)) return (json_node){JSON_INTEGER, .integer = lua_tointeger(L, index)};
+        return (json_node){isnan(lua_tonumber(L, index)) ? JSON_OTHER : JSON_FLOAT, .number = lua_tonumber(L, index)};
+    default: return (json_node){JSON_OTHER, .integer = 0};
+    }
+}
+
 // json_parse.c
 // The tree of the string at `index`, which is valid until the next call. If it cannot read the text, it pushes nil and a
 // message, and returns NULL.
@@ -118,8 +146,6 @@ const char *json_problem(const json_parser *d);
 int json_read_scalar(json_parser *d, json_node *node);
 
 // json_tree.c
-// The node of the Lua value at `index`. A table is JSON_OTHER.
-json_node json_scalar_of(lua_State *L, int index);
 // The tree of the Lua value at `index`, which is valid until the next call. It refers to the strings of the value.
 // NULL if the value is nested too deep.
 const json_node *json_tree_of(lua_State *L, int index);
@@ -137,17 +163,30 @@ typedef struct {
     json_node key;
     json_node value;
 } json_entry;
-// Sorts the entries of the VM from position `first` on, by their keys: all strings, or all numbers. With `is_charged`, each
-// comparison is charged.
-void entries_sort(lua_State *L, size_t first, int is_charged);
-void entries_add(lua_State *L, json_node key, json_node value);
 static inline size_t entries_count(lua_State *L) { return vm_of(L)->entries.count / sizeof(json_entry); }
-// They move when entries are added or sorted.
+// The entries of the VM move when they grow or are sorted.
 static inline json_entry *entries_at(lua_State *L, size_t position) { return (json_entry *)vm_of(L)->entries.bytes + position; }
+static inline void entries_reserve(lua_State *L, size_t count) {
+    moonraft_vm *vm = vm_of(L);
+    if (vm->entries.count >= vm->cap || !buffer_reserve(&vm->entries, count * sizeof(json_entry))) vm_exceed(L, MOONRAFT_MEMORY);
+}
+static inline json_entry *entries_add(lua_State *L) {
+    entries_reserve(L, 1);
+    vm_of(L)->entries.count += sizeof(json_entry);
+    return entries_at(L, entries_count(L) - 1);
+}
+static inline void entries_remove(lua_State *L, size_t count) { vm_of(L)->entries.count -= count * sizeof(json_entry); }
+// Sorts the entries from position `first` on by their keys: all strings, or all numbers. `is_charged`: for each comparison.
+void entries_sort(lua_State *L, size_t first, int is_charged);
 // The instructions that table.sort charges for a comparison that may read `count` bytes of each value.
 static inline uint64_t sort_comparison_cost(size_t count) { return 2 + count / 8; }
 // Sorts the list in argument 1 as table.sort does without a comparator. Returns 0 and leaves the list alone if only Lua's
 // own algorithm gives the same result.
 int sort_plain_list(lua_State *L);
+
+// json_encode.c
+// Sets `count` to the number of entries of a table, and returns whether it is a map. Then its members are the VM's last
+// entries, sorted, and the caller removes them. Raises an error if it is neither a map nor an array.
+int json_list_members(lua_State *L, int index, size_t *count);
 
 #endif

@@ -1,19 +1,7 @@
 // Sorts strings and numbers outside Lua, where a comparison needs no call of its interface.
 #include "json_tree.h"
 
-#include <math.h>
 #include <sys/param.h>
-
-static void reserve(lua_State *L, size_t count) {
-    moonraft_vm *vm = vm_of(L);
-    if (vm->entries.count >= vm->cap || !buffer_reserve(&vm->entries, count * sizeof(json_entry))) vm_exceed(L, MOONRAFT_MEMORY);
-}
-
-void entries_add(lua_State *L, json_node key, json_node value) {
-    reserve(L, 1);
-    *entries_at(L, entries_count(L)) = (json_entry){key, value};
-    vm_of(L)->entries.count += sizeof(json_entry);
-}
 
 // Not qsort, which is slower and could not be left when the budget is spent. `spare` has room for half of the entries.
 static void merge_sort(lua_State *L, json_entry *out, size_t count, json_entry *spare, int is_charged) {
@@ -32,7 +20,7 @@ static void merge_sort(lua_State *L, json_entry *out, size_t count, json_entry *
 void entries_sort(lua_State *L, size_t first, int is_charged) {
     size_t count = entries_count(L) - first;
     if (count < 2) return;
-    reserve(L, count / 2);
+    entries_reserve(L, count / 2);
     merge_sort(L, entries_at(L, first), count, entries_at(L, first + count), is_charged);
 }
 
@@ -48,7 +36,7 @@ static int add_elements(lua_State *L, lua_Unsigned count) {
         if (json_is_whole(&element)) whole_types |= element.type;
         if ((types != JSON_STRING && types & ~JSON_NUMBER) || whole_types == JSON_NUMBER) return 0;
         if (element.type == JSON_FLOAT && element.number == 0 && signbit(element.number)) return 0;
-        entries_add(L, element, (json_node){JSON_INTEGER, .integer = i});
+        *entries_add(L) = (json_entry){element, {JSON_INTEGER, .integer = i}};
     }
     return 1;
 }

@@ -1,10 +1,8 @@
 // yaml.encode, on libyaml's emitter. The output is deterministic: keys are sorted.
-#include "internal.h"
+#include "json_tree.h"
 
-#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 #include <strings.h>
 #include <yaml.h>
 
@@ -77,14 +75,15 @@ static void add_value(encoder *e, int index, int depth);
 
 static void add_table(encoder *e, int index, int depth) {
     lua_State *L = e->L;
-    size_t count;
-    const json_key *keys = json_push_keys(L, index, &count);
-    if (keys) emit(e, yaml_mapping_start_event_initialize(&e->event, NULL, NULL, 1, YAML_BLOCK_MAPPING_STYLE));
+    size_t first = entries_count(L), count;
+    int is_map = json_list_members(L, index, &count);
+    if (is_map) emit(e, yaml_mapping_start_event_initialize(&e->event, NULL, NULL, 1, YAML_BLOCK_MAPPING_STYLE));
     else emit(e, yaml_sequence_start_event_initialize(&e->event, NULL, NULL, 1, YAML_BLOCK_SEQUENCE_STYLE));
     for (size_t i = 0; i < count; i++) {
-        if (keys) {
-            add_string(e, keys[i].text, keys[i].count);
-            lua_pushlstring(L, keys[i].text, keys[i].count);
+        if (is_map) {
+            json_node key = entries_at(L, first + i)->key;
+            add_string(e, key.text, key.count);
+            lua_pushlstring(L, key.text, key.count);
         } else {
             lua_pushinteger(L, (lua_Integer)i + 1);
         }
@@ -92,8 +91,8 @@ static void add_table(encoder *e, int index, int depth) {
         add_value(e, lua_gettop(L), depth + 1);
         lua_pop(L, 1);
     }
-    emit(e, keys ? yaml_mapping_end_event_initialize(&e->event) : yaml_sequence_end_event_initialize(&e->event));
-    lua_settop(L, index);
+    emit(e, is_map ? yaml_mapping_end_event_initialize(&e->event) : yaml_sequence_end_event_initialize(&e->event));
+    if (is_map) entries_remove(L, count);
 }
 
 // The value is on top of the stack, at `index`.
@@ -134,9 +133,10 @@ int yaml_encode(lua_State *L) {
     yaml_emitter_set_output(&e.emitter, write_text, vm);
     yaml_emitter_set_unicode(&e.emitter, 1);
     yaml_emitter_set_width(&e.emitter, -1);
-    vm->scratch.count = 0;
+    vm->scratch.count = vm->entries.count = 0;
     int status = vm_try(L, add_document, &e, 1);
     yaml_emitter_delete(&e.emitter);
+    buffer_clear(&vm->entries);
     vm_rethrow(L, status);
     lua_pushlstring(L, (const char *)vm->scratch.bytes, vm->scratch.count);
     return 1;
