@@ -48,6 +48,18 @@ import Testing
             """#)
     }
 
+    @Test func anIntegerBecomesAFloatOnlyBeyondItsRange() throws {
+        try PluginFixture().check(
+            #"""
+            for text, kind in pairs{
+              ['-0'] = 'integer', ['9223372036854775807'] = 'integer', ['9223372036854775808'] = 'float',
+              ['-9223372036854775808'] = 'integer', ['-9223372036854775809'] = 'float', ['92233720368547758070'] = 'float',
+            } do
+              eq(json.decode(text), tonumber(text)) eq(math.type(json.decode(text)), kind)
+            end
+            """#)
+    }
+
     @Test func numbersAreWrittenAsPrintfWritesThem() throws {
         try PluginFixture().check(
             #"""

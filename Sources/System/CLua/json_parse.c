@@ -6,7 +6,6 @@
 // whether or not the tree was there, so its verdict does not depend on other plugins.
 #include "json_tree.h"
 
-#include <errno.h>
 #include <pthread.h>
 #include <stdlib.h>
 
@@ -82,9 +81,8 @@ static const char *skip_plain(const char *p) {
     }
 }
 
-// d->p is just after the opening quote.
-static int read_string(json_parser *d, json_node *string) {
-    const char *kept = d->p;
+// The bytes from `kept` to d->p are plain.
+static int read_rest_of_string(json_parser *d, json_node *string, const char *kept) {
     char *copy = d->unescaped;
     for (;;) {
         d->p = skip_plain(d->p);
@@ -110,12 +108,29 @@ static int read_string(json_parser *d, json_node *string) {
     }
 }
 
+// d->p is just after the opening quote. Most strings are plain ASCII, and need no call.
+__attribute__((always_inline)) static inline int read_string(json_parser *d, json_node *string) {
+    const char *start = d->p;
+    d->p = skip_plain(start);
+    if (*d->p != '"') return read_rest_of_string(d, string, start);
+    *string = (json_node){JSON_STRING, (uint32_t)(d->p++ - start), .text = start};
+    return 1;
+}
+
 // ---- numbers and words ----
 
 static int digits(json_parser *d) {
     const char *start = d->p;
     while (*d->p >= '0' && *d->p <= '9') d->p++;
     return d->p > start;
+}
+
+// Returns 0 if it is out of range.
+static int convert_integer(const char *p, const char *end, lua_Integer *value) {
+    int sign = *p == '-' ? -1 : 1;
+    for (p += sign < 0; p < end; p++)
+        if (__builtin_mul_overflow(*value, 10, value) || __builtin_add_overflow(*value, sign * (*p - '0'), value)) return 0;
+    return 1;
 }
 
 static int read_number(json_parser *d, json_node *number) {
@@ -135,9 +150,8 @@ static int read_number(json_parser *d, json_node *number) {
     }
     uint32_t checksum = 0;
     if (d->p == whole_end) {
-        errno = 0;
-        *number = (json_node){JSON_INTEGER, .integer = strtoll(start, NULL, 10)};
-        if (errno == 0) return 1;
+        *number = (json_node){JSON_INTEGER, .integer = 0};
+        if (convert_integer(start, d->p, &number->integer)) return 1;
         for (const char *p = start + (*start == '-'); p < d->p; p++) checksum = (checksum * 10 + (uint32_t)(*p - '0')) % CHECKSUMS;
         checksum++;
     }
