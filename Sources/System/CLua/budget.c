@@ -205,13 +205,44 @@ static void big_gone(moonraft_vm *vm, void *block) {
     }
 }
 
+// The collector frees hundreds of small blocks at once, which is more than the fast path of malloc holds, and the next calls
+// need the same sizes again. So a VM keeps some, unless a sanitizer must see every free.
+enum { MAX_SPARE_BYTES = __has_feature(address_sanitizer) ? 0 : 128 << 10 };
+
+// These are the sizes to which glibc rounds anyway.
+static size_t spare_index(size_t size) { return (size + 7) / 16; }
+static size_t rounded(size_t size) { return MAX_SPARE_BYTES ? spare_index(size) * 16 + 8 : size; }
+
+static void release(moonraft_vm *vm, void *block, size_t size) {
+    if (spare_index(size) < SPARE_SIZES && vm->spare_bytes < MAX_SPARE_BYTES) {
+        *(void **)block = vm->spares[spare_index(size)];
+        vm->spares[spare_index(size)] = block;
+        vm->spare_bytes += rounded(size);
+        return;
+    }
+    if (size >= (size_t)1 << BIG_SHIFT) big_gone(vm, block);
+    free(block);
+}
+
+static void *take_spare(moonraft_vm *vm, size_t size) {
+    void **block = spare_index(size) < SPARE_SIZES ? vm->spares[spare_index(size)] : NULL;
+    if (!block) return NULL;
+    vm->spares[spare_index(size)] = *block;
+    vm->spare_bytes -= rounded(size);
+    return block;
+}
+
+void vm_free_spares(moonraft_vm *vm) {
+    for (size_t i = 0; i < SPARE_SIZES; i++)
+        while (vm->spares[i]) free(take_spare(vm, i * 16 + 8));
+}
+
 void *vm_allocate(void *context, void *block, size_t old, size_t size) {
     moonraft_vm *vm = context;
     size_t before = block ? old : 0;
     if (size == 0) {
-        if (block && old >= (size_t)1 << BIG_SHIFT) big_gone(vm, block);
-        free(block);
         vm->bytes -= before;
+        if (block) release(vm, block, old);
         return NULL;
     }
     if (size > before && (size > vm->block_cap || vm->bytes - before + size > vm->cap)) {
@@ -220,7 +251,8 @@ void *vm_allocate(void *context, void *block, size_t old, size_t size) {
         if (++vm->rejections > MAX_REJECTIONS) vm_violate(vm, MOONRAFT_MEMORY);
         return NULL;
     }
-    void *fresh = realloc(block, size);
+    void *fresh = block ? NULL : take_spare(vm, size);
+    if (!fresh) fresh = realloc(block, rounded(size));
     if (!fresh) return size <= before ? block : NULL;
     vm->bytes = vm->bytes - before + size;
     // For a new block Lua passes the kind of object in `old`.

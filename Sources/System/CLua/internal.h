@@ -21,6 +21,8 @@ enum {
     // log2 of the size from which a string is "big": one instruction on it can take 0.1 ms.
     BIG_SHIFT = 14,
     BIG_CLASSES = 20,
+    // Freed blocks are kept for reuse in this many sizes, which are 16 bytes apart.
+    SPARE_SIZES = 32,
     MAX_TEXT = 512,
     MAX_CODE = 32,
     MAX_TRACEBACK = 1024,
@@ -71,6 +73,9 @@ struct moonraft_vm {
     int big_count;
     int big_sticky;
     int big_class;
+    // For each size, a list that is linked through the first word of its blocks.
+    void *spares[SPARE_SIZES];
+    size_t spare_bytes;
 
     // Budget of the running call. Invariant: once `violation` is set, the hook runs at every instruction and raises
     // an error, and our own pcall raises it again, so no more script code runs.
@@ -190,6 +195,7 @@ void vm_arm(moonraft_vm *vm, int period);
 int vm_period(const moonraft_vm *vm);
 // Lua's allocator.
 void *vm_allocate(void *context, void *block, size_t old, size_t size);
+void vm_free_spares(moonraft_vm *vm);
 int vm_pcall(lua_State *L);
 
 // source.c

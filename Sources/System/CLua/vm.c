@@ -49,6 +49,7 @@ void moonraft_vm_destroy(moonraft_vm *vm) {
         lua_sethook(vm->L, NULL, 0, 0);
         lua_close(vm->L);
     }
+    vm_free_spares(vm);
     for (int i = 0; i < vm->test_count; i++) free(vm->test_names[i]);
     for (int i = 0; i < MAX_PURE; i++) memo_free(vm->memos[i]);
     buffer_free(&vm->results);
