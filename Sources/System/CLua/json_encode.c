@@ -29,7 +29,9 @@ static inline char *reserve(encoder *e, size_t count) {
     return e->end;
 }
 
-static inline void add(encoder *e, const char *bytes, size_t count) { e->end = (char *)memcpy(reserve(e, count), bytes, count) + count; }
+static inline void add(encoder *e, const char *bytes, size_t count) {
+    e->end = (char *)memcpy(reserve(e, count), bytes, count) + count;
+}
 
 // Escapes one character, or one byte that is not UTF-8.
 static char *escape(char *out, unsigned char c) {
@@ -51,7 +53,8 @@ static char *escape(char *out, unsigned char c) {
 static const char is_plain[256] = {[' ' ... '"' - 1] = 1, ['"' + 1 ... '\\' - 1] = 1, ['\\' + 1 ... 0x7F] = 1};
 
 // Adds a string from `p` on. Works in chunks, so that a long one needs little more room than its text.
-__attribute__((noinline)) static void add_escaped(encoder *e, const unsigned char *start, const unsigned char *p, const unsigned char *end) {
+__attribute__((noinline))
+static void add_escaped(encoder *e, const unsigned char *start, const unsigned char *p, const unsigned char *end) {
     enum { CHUNK_BYTES = 256, LONGEST_ESCAPE = 6 };
     while (p < end) {
         char *out = reserve(e, CHUNK_BYTES * LONGEST_ESCAPE);

@@ -29,6 +29,7 @@ void entries_sort(lua_State *L, size_t first, int is_charged) {
 static int add_elements(lua_State *L, lua_Unsigned count) {
     uint32_t types = 0, whole_types = 0;
     for (lua_Integer i = 1; (lua_Unsigned)i <= count; i++) {
+        vm_charge(L, 1);
         lua_rawgeti(L, 1, i);
         json_node element = json_scalar_of(L, -1);
         lua_pop(L, 1);
@@ -63,9 +64,6 @@ int sort_plain_list(lua_State *L) {
     if (is_plain) {
         entries_sort(L, 0, 1);
         rearrange(L, entries_at(L, 0), (lua_Integer)count);
-    } else {
-        // Lua's sort may fail at its first comparison, which would leave this walk unpaid.
-        vm_charge(L, entries_count(L));
     }
     buffer_clear(entries);
     return is_plain;
