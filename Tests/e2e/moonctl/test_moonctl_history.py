@@ -1,6 +1,7 @@
 """`moonctl history` says who has changed a key, when, and from what to what."""
 
 import json
+import shutil
 import time
 from datetime import UTC, datetime
 
@@ -113,3 +114,19 @@ def test_it_says_where_the_history_ends_and_continues_in_the_archive(member):
     done = ctl(member, "history", "/old", *archive, user="root")
     assert "compacted" not in done.stdout and "Searching the archive" in done.stderr
     assert "--identity" in ctl(member, "history", "/old", *archive[:2], user="root", check=False).stderr
+
+
+def test_it_names_the_revisions_between_the_end_of_an_archive_and_the_compaction(member, tmp_path):
+    first = member.root.put(b"/gap", b"archived").header.revision
+    await_revision(first, member.directory / "archive")
+    shutil.copytree(member.directory / "archive", tmp_path / "copy")
+    for value in (b"lost", b"kept"):
+        last = member.root.put(b"/gap", value).header.revision
+    member.root.compact(last, physical=True)
+    await_revision(last, member.directory / "archive")
+    for archive, has_gap in ((tmp_path / "copy", True), (member.directory / "archive", False)):
+        arguments = ["history", "/gap", "--from", archive, "--identity", member.directory / "key"]
+        done = ctl(member, *arguments, user="root")
+        assert (f"lacks the revisions {first + 1} to {last}" in done.stderr) == has_gap
+        assert (f"up to revision {last} may be missing" in done.stdout) == has_gap
+        assert json.loads(ctl(member, *arguments, "-o", "json", user="root").stdout).get("compacted", False) == has_gap

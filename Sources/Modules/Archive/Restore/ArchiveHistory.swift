@@ -31,7 +31,9 @@ final class ArchiveHistory {
     {
         response.hasAuthors_p = true
         let until = search.wanted.until > 0 ? search.wanted.until : .max
-        var searchedFrom: Int64?
+        // The archive may end before the revision at which the history of the cluster begins.
+        var searchedFrom = search.wanted.before > 0 ? lastRevision + 1 : 0
+        var lastMissing: Int64?
         try reader.goBack(before: lastRevision + 1, until: until) { state, isOldest, advance in
             report(state)
             let store = state.machine.store
@@ -40,11 +42,15 @@ final class ArchiveHistory {
             // An older backup has the changes up to the compaction, of which this one has only the last of each key.
             let first = isOldest || compacted == 0 ? 0 : compacted + 1
             try collect(from: first, in: state) { try advance(lastRevision) }
-            if let searchedFrom, state.revision + 1 < searchedFrom { warn(state.revision + 1...searchedFrom - 1) }
+            let end = min(searchedFrom, state.machine.times.revisions(since: 0, until: until).upperBound)
+            if state.revision + 1 < end {
+                warn(state.revision + 1...end - 1)
+                lastMissing = lastMissing ?? end - 1
+            }
             searchedFrom = first
             response.header.clusterID = state.base?.cluster ?? 0
-            response.compactRevision = compacted
-            response.isCompacted = inTime.lowerBound < compacted
+            response.compactRevision = lastMissing ?? compacted
+            response.isCompacted = lastMissing != nil || inTime.lowerBound < compacted
             keepWithinLimits()
             if first <= lastRevision {
                 search.wanted.before = first

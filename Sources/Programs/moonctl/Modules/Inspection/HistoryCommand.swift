@@ -33,7 +33,9 @@ struct HistoryCommand: ClientCommand {
     var since: String?
     @Option(help: ArgumentHelp("Only changes before this time.", valueName: "time")) var until: String?
     @Option(help: "Maximum number of changes, up to 1000.") var limit = 20
-    @Option(help: ArgumentHelp("Only changes before this revision.", valueName: "revision")) var before: String?
+    @Option(
+        help: ArgumentHelp("Only changes before this revision, or a place in it such as 12.3.", valueName: "revision"))
+    var before: String?
     @OptionGroup var archive: ArchiveFlags
     @OptionGroup(title: "Global options") var global: GlobalFlags
 
@@ -78,7 +80,9 @@ struct HistoryCommand: ClientCommand {
         let parts = before.split(separator: ".", omittingEmptySubsequences: false).map {
             try? GoNumber.integer(String($0))
         }
-        guard parts.count <= 2, let revision = parts[0], let sub = parts.count == 2 ? parts[1] : 0 else {
+        guard parts.count <= 2, let revision = parts[0], let sub = parts.count == 2 ? parts[1] : 0, revision >= 0,
+            sub >= 0
+        else {
             throw .badArguments("--before takes a revision, such as 12, or a place in one, such as 12.3")
         }
         request.before = revision
@@ -158,6 +162,7 @@ struct HistoryCommand: ClientCommand {
         }
         merged.versions = (own + merged.versions).sorted { ($0.revision, $0.sub) > ($1.revision, $1.sub) }
         merged.header = response.header
+        merged.hasAuthors_p = response.hasAuthors_p || own.isEmpty
         merged.keepNewest(Int(request.limit))
         response = merged
     }

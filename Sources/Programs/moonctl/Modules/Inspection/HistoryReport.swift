@@ -28,14 +28,14 @@ struct HistoryReport: Report {
             output.line(String(line))
             if showsDiffs { for line in Self.difference(version) { output.line("    " + line) } }
         }
-        if response.isCompacted {
-            let advice = isFromArchive ? "the archive begins there too" : "--from continues in an archive"
-            output.line(
-                "Older changes may be missing: the history was compacted at revision \(response.compactRevision), and \(advice)."
-            )
-        } else if response.versions.isEmpty {
-            output.line("No change was found.")
-        }
+        if response.versions.isEmpty { output.line("No change was found.") }
+        guard response.isCompacted else { return }
+        let revision = response.compactRevision
+        output.line(
+            isFromArchive
+                ? "Changes up to revision \(revision) may be missing from this archive. That of another member may have them."
+                : "Older changes may be missing: the history was compacted at revision \(revision), and --from continues in an archive."
+        )
     }
 
     func table() -> Table {
@@ -96,6 +96,7 @@ struct HistoryReport: Report {
         case ("lease", true): return "(lease expired)"
         case ("lease", false): return "\(user) (lease revoked)"
         case ("plugin", true) where !version.plugin.isEmpty: return "(plugin \(version.plugin))"
+        case ("client", true): return "(lock or campaign given up)"
         case (_, true): return "(unknown)"
         default: return version.plugin.isEmpty ? user : "\(user) (plugin \(version.plugin))"
         }
@@ -114,6 +115,7 @@ struct HistoryReport: Report {
         guard version.hasPreviousValue || version.created else {
             return ["(the old value is compacted)"] + new.map { "+\($0)" }
         }
+        if !version.created, !version.deleted, version.value == version.previousValue { return ["(the same value)"] }
         guard unalignedLines(old, new) <= maxDifferentLines else {
             return old.map { "-\($0)" } + new.map { "+\($0)" }
         }
