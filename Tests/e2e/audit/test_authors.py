@@ -175,15 +175,22 @@ def test_a_member_that_returns_before_its_cluster_waits_with_the_rebuild(tmp_pat
         eventually(lambda: b"/k" in written_keys(map(json.loads, file.read_text().split("\n")[:-1])), 30)
 
 
+def lose_the_audit_files(member):
+    eventually(lambda: has_noted_its_first_record(member))
+    member.stop()
+    shutil.rmtree(member.data / "sinks")
+    member.start()
+
+
 def test_a_rebuilt_record_shows_no_more_than_its_original(start, tmp_path):
     member = start(AUDIT + """level = "full"
 hash_key = "a key of sixteen bytes"
 key_hash = ["/hashed/"]
 rules = [{ level = "metadata", rpcs = ["call"] }, { level = "none", prefixes = ["/none/"] }, { level = "metadata", prefixes = ["/metadata/"] }, { level = "keys", prefixes = ["/keys/"] }]
-""", 'secret-prefixes = ["/secret/"]')
+""")
     (tmp_path / "writer.lua").write_text(PROCEDURE)
     ctl(member, "plugin", "apply", tmp_path / "writer.lua")
-    for prefix in ("/none/", "/metadata/", "/keys/", "/hashed/", "/secret/", "/full/"):
+    for prefix in ("/none/", "/metadata/", "/keys/", "/hashed/", "/full/"):
         ctl(member, "put", prefix + "name", "value of " + prefix[1:-1])
     ctl(member, "del", "/full/name")
     ctl(member, "call", "writer/write")
@@ -191,12 +198,38 @@ rules = [{ level = "metadata", rpcs = ["call"] }, { level = "none", prefixes = [
     def shown():
         return [(each["id"], each["rpc"], [{name: op[name] for name in op if name != "deleted"} for op in each.get("ops", [])], "rebuilt" in each)
                 for each in audit(member, "--writes")[0] if each["stage"] == "completed" and each["rpc"] in ("put", "delete_range", "txn", "call")]
-    originals = eventually(lambda: len(found := shown()) == 7 and found)
-    eventually(lambda: has_noted_its_first_record(member))
-    member.stop()
-    shutil.rmtree(member.data / "sinks")
-    member.start()
+    originals = eventually(lambda: len(found := shown()) == 6 and found)
+    lose_the_audit_files(member)
     assert shown() == [(*original[:3], True) for original in originals]
+
+
+def test_a_rebuilt_record_has_no_value_that_may_come_from_a_secret(start, tmp_path):
+    member = start(AUDIT + 'level = "full"', 'secret-prefixes = ["/secret/"]')
+    (tmp_path / "render.lua").write_text(
+        'rule.mutate("/render", function(change) change.new.value = kv.get("/secret/db").value:upper() end)')
+    ctl(member, "plugin", "apply", tmp_path / "render.lua")
+    ctl(member, "put", "/secret/db", "hunter-two")
+    ctl(member, "put", "/render", "x")
+    lose_the_audit_files(member)
+    ops = [op for record in audit(member, "--rpc=put")[0] for op in record["ops"]]
+    assert [op["key"] for op in ops] == ["/secret/db", "/render"]
+    assert not any("value" in op or "value_hash" in op for op in ops)
+
+
+@pytest.mark.parametrize("selection, has_keys", [
+    ('config.rules = [{ level = "keys", roles = ["dev"] }, { level = "none" }]', False), ('match.roles = ["dev"]', False),
+    ('config.rules = [{ level = "keys", roles = ["dev"] }, { level = "keys" }]', True)])
+def test_a_record_is_rebuilt_although_its_level_depends_on_roles(start, selection, has_keys):
+    member = start(f"""[[plugin]]
+name = "auth"
+config = {{ default = "allow", anonymous = "allow", tokens = [{{ user = "tina", roles = ["dev"], secret = "the long token of tina" }}] }}
+[[plugin]]
+name = "audit-log"
+{selection}""")
+    with member.client(metadata=[("token", "the long token of tina")]) as client:
+        client.put(b"/key")
+    lose_the_audit_files(member)
+    assert [(record["user"], "ops" in record) for record in audit(member, "--rpc=put")[0]] == [("tina", has_keys)]
 
 
 @pytest.mark.parametrize("case", ["follower", "leader", "the others restart"])
@@ -277,7 +310,8 @@ def test_a_pipeline_reaches_both_receivers_although_the_leader_is_killed(tmp_pat
         for receiver in (archive, alerts):
             eventually(lambda receiver=receiver: keys <= {change["key"] for change in received(receiver)}, 60)
         changes = list({(event["source"], event["id"]): event["data"] for event in archive.events}.values())
+        old, new = ({"value": {"name": name}} for name in ("old", "new"))
         assert [(each.get("old"), each.get("new"), each["team"]) for each in changes if each["key"] == "/customers/first"] \
-            == [(None, {"name": "old"}, "guests"), ({"name": "old"}, {"name": "new"}, "guests"), ({"name": "new"}, None, "guests")]
+            == [(None, old, "guests"), (old, new, "guests"), (new, None, "guests")]
         assert all(each["author"]["request_id"] for each in changes)
         assert max(Counter(event["data"]["key"] for event in {each["id"]: each for each in alerts.events}.values()).values()) == 1

@@ -14,14 +14,12 @@ package struct RebuiltRecords {
     private let node: Node
     private let set: PluginSet
     private let reader: LMDBRecordReader
-    private let users: [AuthName: AuthUser]
     package let times: RevisionTimes
 
     package init(_ node: Node, _ set: PluginSet, reader: LMDBRecordReader) {
         self.node = node
         self.set = set
         self.reader = reader
-        users = node.appliedAuth.changed(since: 0)?.users ?? [:]
         times = node.status.replicated.times.withLock { $0 }
     }
 
@@ -59,9 +57,11 @@ package struct RebuiltRecords {
         case .plugin: request.rpc = user.hasPrefix("plugin:") ? .timer : .call
         case .transaction, .leaseExpired, .unknown: break
         }
-        set.markSecrets(in: &request)
-        // A job has the user of a timer, but can have a lower level, so neither shows values.
-        if request.rpc == .timer { for position in request.ops.indices { request.ops[position].isSecret = true } }
+        // The history does not say which values a script has made from a secret one. And a job has the user of a timer, but
+        // can have a lower level.
+        if !set.environment.secrets.isEmpty || request.rpc == .timer {
+            for position in request.ops.indices { request.ops[position].isSecret = true }
+        }
         var record = AuditRecord(
             stage: .completed, id: id, microseconds: times.microseconds(of: batch.revision) ?? 0,
             clusterID: node.clusterID, memberID: node.memberID, request: request, identity: identity(user))
@@ -82,10 +82,9 @@ package struct RebuiltRecords {
         return op
     }
 
-    /// It has the roles that the user has now, and no claims if these are not known.
+    /// The history keeps neither roles nor claims.
     private func identity(_ user: String) -> PluginIdentity {
         if user.isEmpty { return PluginIdentity() }
-        if let roles = users[AuthName(user)]?.roles { return PluginIdentity(user: user, roles: roles.map(\.text)) }
         if user.hasPrefix("CN=") { return PluginIdentity(certificate: String(user.dropFirst(3))) }
         return PluginIdentity(user: user, claims: nil)
     }

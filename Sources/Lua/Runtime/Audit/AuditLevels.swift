@@ -75,9 +75,12 @@ package struct AuditLevels: Sendable {
 
     private let standard: Level
     private let rules: [Rule]
+    /// Whether the binding has `match.roles`.
+    private let isBoundByRoles: Bool
 
     /// - Parameter standard: the level if no rule matches.
-    package init(_ standard: Level, _ rules: [Rule] = []) {
+    package init(_ standard: Level, _ rules: [Rule] = [], isBoundByRoles: Bool = false) {
+        self.isBoundByRoles = isBoundByRoles
         self.standard = standard
         self.rules = rules
     }
@@ -89,12 +92,14 @@ package struct AuditLevels: Sendable {
 
     package func choose(_ record: AuditRecord) -> Choice {
         let choice = choose(byRules: record)
-        // The history does not say which roles the caller had, so any rule for roles may have applied.
-        guard record.isRebuilt, rules.contains(where: { $0.roles != nil && $0.selection(in: record) != nil }) else {
-            return choice
+        guard record.isRebuilt, !record.identity.user.isEmpty else { return choice }
+        // The history does not say which roles the caller had. If they matter, the record shows only what all levels show.
+        let dependsOnRoles = Set(rules.flatMap { $0.roles ?? [] }).contains { role in
+            var record = record
+            record.identity = PluginIdentity(user: record.identity.user, roles: [role])
+            return choose(byRules: record) != choice
         }
-        let hasKnownRoles = record.identity.claims != nil
-        return choice.level == .none && hasKnownRoles ? choice : Choice(level: .metadata)
+        return dependsOnRoles || (isBoundByRoles && choice.level != .none) ? Choice(level: .metadata) : choice
     }
 
     private func choose(byRules record: AuditRecord) -> Choice {

@@ -57,7 +57,9 @@ extension LoadedPlugin {
         // A summary replaces records that any binding may have wanted.
         if record.request.rpc == .summary { return true }
         guard match.stages?.contains(record.stage) ?? true || record.ignoresStages else { return false }
-        return CallSelection(self, .audit).contains(record.request, for: self) && matches(record.identity)
+        let mayHaveRole = record.isRebuilt && match.roles != nil && !record.identity.user.isEmpty
+        return CallSelection(self, .audit).contains(record.request, for: self)
+            && (mayHaveRole || matches(record.identity))
     }
 
     /// Like ``wants(_:)``, but false as well if the plugin's rules give the record the level `none`.

@@ -17,7 +17,8 @@ struct RecordOptions {
         form.prefixes = context.plugin.prefixes
         form.secrets = context.plugin.environment.secrets
         form.idPrefix = context.plugin.environment.idPrefix
-        if call.isNil(1) { return (form, AuditLevels(form.level)) }
+        let byRoles = context.plugin.match.roles != nil
+        if call.isNil(1) { return (form, AuditLevels(form.level, isBoundByRoles: byRoles)) }
         guard let pairs = call.any(1).pairs else { throw HostError("options must be a table") }
         var rules: [AuditLevels.Rule] = []
         for pair in pairs {
@@ -49,7 +50,7 @@ struct RecordOptions {
             default: throw HostError("unknown option \(pair.key.described)")
             }
         }
-        return (form, AuditLevels(form.level, rules))
+        return (form, AuditLevels(form.level, rules, isBoundByRoles: byRoles))
     }
 
     static func level(_ value: LuaValue) throws(HostError) -> AuditJSONOptions.Level {
