@@ -242,7 +242,7 @@ let package = Package(
             name: "MoonraftStateMachine",
             dependencies: [
                 "CMoonraftSupport", "MoonraftBase", "MoonraftFormats", "MoonraftKVCodec", "MoonraftMVCC",
-                "MoonraftWire", deque, heap, protobuf,
+                "MoonraftWire", deque, hashTree, heap, protobuf,
             ],
             path: "Sources/Core/StateMachine"),
         .target(
@@ -276,7 +276,7 @@ let package = Package(
             dependencies: [
                 "CMoonraftLua", "CMoonraftSupport", "MoonraftBase", "MoonraftCryptography", "MoonraftKVCodec",
                 "MoonraftLogging", "MoonraftMVCC", "MoonraftMetrics", "MoonraftPluginSinks", "MoonraftStateMachine",
-                "MoonraftTOML", "MoonraftText", "MoonraftThreads", "MoonraftWire",
+                "MoonraftTOML", "MoonraftText", "MoonraftThreads", "MoonraftWire", orderedCollections,
             ],
             path: "Sources/Lua/Runtime"),
         .target(
@@ -599,6 +599,8 @@ var nioLocks: Target.Dependency { .product(name: "NIOConcurrencyHelpers", packag
 var nioWebSocket: Target.Dependency { .product(name: "NIOWebSocket", package: "swift-nio") }
 var argumentParser: Target.Dependency { .product(name: "ArgumentParser", package: "swift-argument-parser") }
 var deque: Target.Dependency { .product(name: "DequeModule", package: "swift-collections") }
+var hashTree: Target.Dependency { .product(name: "HashTreeCollections", package: "swift-collections") }
+var orderedCollections: Target.Dependency { .product(name: "OrderedCollections", package: "swift-collections") }
 var heap: Target.Dependency { .product(name: "HeapModule", package: "swift-collections") }
 var protobuf: Target.Dependency { .product(name: "SwiftProtobuf", package: "swift-protobuf") }
 var logging: Target.Dependency { .product(name: "Logging", package: "swift-log") }

@@ -7,7 +7,15 @@ package struct KeyInterval: Hashable, Sendable {
     /// The keys that a request selects (``KeyRange``).
     package init(_ key: [UInt8], _ rangeEnd: [UInt8] = []) {
         from = key
-        to = rangeEnd == [0] ? nil : rangeEnd.isEmpty ? key + [0] : rangeEnd
+        to = rangeEnd.isEmpty ? Self.successor(of: key) : rangeEnd == [0] ? nil : rangeEnd
+    }
+
+    private static func successor(of key: [UInt8]) -> [UInt8] {
+        var next: [UInt8] = []
+        next.reserveCapacity(key.count + 1)
+        next.append(contentsOf: key)
+        next.append(0)
+        return next
     }
 
     /// The keys that begin with a prefix.
@@ -20,14 +28,14 @@ package struct KeyInterval: Hashable, Sendable {
     package func intersection(_ other: KeyInterval) -> KeyInterval? {
         guard overlaps(other) else { return nil }
         var common = self
-        if Self.precedes(from, other.from) { common.from = other.from }
+        if from.precedes(other.from) { common.from = other.from }
         if let end = other.to, endsAfter(end) { common.to = end }
         return common
     }
 
     package var isEmpty: Bool { !endsAfter(from) }
 
-    package func contains(_ key: [UInt8]) -> Bool { !Self.precedes(key, from) && endsAfter(key) }
+    package func contains(_ key: [UInt8]) -> Bool { !key.precedes(from) && endsAfter(key) }
 
     package func overlaps(_ other: KeyInterval) -> Bool {
         endsAfter(other.from) && other.endsAfter(from) && !isEmpty && !other.isEmpty
@@ -36,14 +44,10 @@ package struct KeyInterval: Hashable, Sendable {
     /// The smallest interval that contains both.
     package func joined(with other: KeyInterval) -> KeyInterval {
         var joined = self
-        if Self.precedes(other.from, from) { joined.from = other.from }
+        if other.from.precedes(from) { joined.from = other.from }
         if let to, other.endsAfter(to) { joined.to = other.to }
         return joined
     }
 
-    private func endsAfter(_ key: [UInt8]) -> Bool { to.map { Self.precedes(key, $0) } ?? true }
-
-    private static func precedes(_ left: [UInt8], _ right: [UInt8]) -> Bool {
-        left.withUnsafeBytes { left in right.withUnsafeBytes { KeyRange.compare(left, $0) < 0 } }
-    }
+    private func endsAfter(_ key: [UInt8]) -> Bool { to.map(key.precedes) ?? true }
 }

@@ -47,3 +47,22 @@ import Glibc
         return [0]
     }
 }
+
+extension [UInt8] {
+    /// The order of keys. It is several times faster than `lexicographicallyPrecedes`.
+    @inlinable package func precedes(_ other: [UInt8]) -> Bool {
+        withUnsafeBytes { left in other.withUnsafeBytes { KeyRange.compare(left, $0) < 0 } }
+    }
+}
+
+extension Array {
+    /// The position of the first element that fails a test, by binary search. All that pass it must come first.
+    @inlinable package func partitionPoint(_ isBefore: (Element) -> Bool) -> Int {
+        var rest = indices
+        while !rest.isEmpty {
+            let middle = rest.lowerBound + rest.count / 2
+            rest = isBefore(self[middle]) ? middle + 1..<rest.upperBound : rest.lowerBound..<middle
+        }
+        return rest.lowerBound
+    }
+}

@@ -68,9 +68,9 @@ extension AuthState {
         case .roleGrantPermission: try grant(request)
         case .roleRevokePermission:
             var role = try role(request.name)
-            let index = role.permissions.firstIndex { $0.key == request.key && $0.rangeEnd == request.rangeEnd }
-            guard let index else { throw .permissionNotGranted }
-            role.permissions.remove(at: index)
+            let positions = role.positions(of: AuthPermission(.read, key: request.key, rangeEnd: request.rangeEnd))
+            if positions.isEmpty { throw .permissionNotGranted }
+            role.permissions.remove(at: positions.lowerBound)
             set(role)
         default: throw .unknownCommand
         }
@@ -101,9 +101,7 @@ extension AuthState {
         guard let permission = request.permission else { throw .permissionNotGiven }
         if !permission.isValid { throw .invalidAuthManagement }
         var role = try role(request.name)
-        role.permissions.removeAll { $0.key == permission.key && $0.rangeEnd == permission.rangeEnd }
-        let index = role.permissions.firstIndex(where: permission.precedes) ?? role.permissions.endIndex
-        role.permissions.insert(permission, at: index)
+        role.permissions.replaceSubrange(role.positions(of: permission), with: [permission])
         set(role)
     }
 

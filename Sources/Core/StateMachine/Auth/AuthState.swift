@@ -1,6 +1,9 @@
 // Users and roles. The rules and their errors are etcd's (server/auth/store.go). The state only changes when commands
 // are applied, so all members have the same.
 
+import HashTreeCollections
+import Synchronization
+
 /// All users and roles, and whether requests are checked against them. An immutable copy can be read on any thread.
 package struct AuthState: Sendable, Equatable {
     /// The name of the user and the role that administrate the cluster.
@@ -11,10 +14,11 @@ package struct AuthState: Sendable, Equatable {
     /// etcd's auth revision. Grows with every change of users and roles and when authentication is switched off, not
     /// when it is switched on.
     package internal(set) var revision: UInt64 = 1
-    package private(set) var users: [AuthName: AuthUser] = [:]
-    package private(set) var roles: [AuthName: AuthRole] = [:]
-    /// The permissions that follow from `users` and `roles`.
-    private var permissionsByUser: [AuthName: UserPermissions] = [:]
+    /// Other threads hold earlier states, and a change copies only a small part of a tree.
+    package private(set) var users: TreeDictionary<AuthName, AuthUser> = [:]
+    package private(set) var roles: TreeDictionary<AuthName, AuthRole> = [:]
+    /// What follows from `roles`. Each change of them replaces it.
+    private var unions = RoleUnions()
 
     package init() {}
 
@@ -23,14 +27,23 @@ package struct AuthState: Sendable, Equatable {
     package var activeRevision: UInt64 { isEnabled ? revision : 0 }
 
     /// Nil when there is no such user.
-    package func permissions(of user: AuthName) -> UserPermissions? { permissionsByUser[user] }
+    package func permissions(of user: AuthName) -> UserPermissions? { users[user].map { union(of: $0.roles) } }
 
     /// Nil if the cluster has no such user, or if an external user has the name of one of its users.
     package func permissions(for principal: Principal) -> UserPermissions? {
         guard let names = principal.externalRoles?.names else { return permissions(of: principal.name) }
-        guard users[principal.name] == nil else { return nil }
-        return UserPermissions(
+        return users[principal.name] == nil ? union(of: names) : nil
+    }
+
+    private func union(of names: [AuthName]) -> UserPermissions {
+        if let known = unions.known.withLock({ $0[names] }) { return known }
+        let union = UserPermissions(
             isRoot: names.contains(Self.root), permissions: names.flatMap { roles[$0]?.permissions ?? [] })
+        unions.known.withLock { known in
+            if known.count >= users.count + RoleUnions.maxExternal { known.removeAll() }
+            known[names] = union
+        }
+        return union
     }
 
     package var sortedUsers: [AuthUser] { users.values.sorted { $0.name < $1.name } }
@@ -45,34 +58,40 @@ package struct AuthState: Sendable, Equatable {
     // MARK: Records
 
     /// Adds or replaces a user.
-    mutating func set(_ user: AuthUser) {
-        users[user.name] = user
-        permissionsByUser[user.name] = UserPermissions(
-            isRoot: user.isRoot, permissions: user.roles.flatMap { roles[$0]?.permissions ?? [] })
-    }
+    mutating func set(_ user: AuthUser) { users[user.name] = user }
 
     /// Release 0.4 did not know when a user was created. Only open streams need that, and none outlasts a migration.
     mutating func forgetCreations() {
         for (name, user) in users { users[name]?.createdAt = user.sessionsSince }
     }
 
-    mutating func removeUser(_ name: AuthName) {
-        users[name] = nil
-        permissionsByUser[name] = nil
-    }
+    mutating func removeUser(_ name: AuthName) { users[name] = nil }
 
-    /// Adds or replaces a role, with its effect on the users who have it.
+    /// Adds or replaces a role.
     mutating func set(_ role: AuthRole) {
         roles[role.name] = role
-        for user in users.values where user.roles.contains(role.name) { set(user) }
+        unions = RoleUnions()
     }
 
     /// Removes a role, also from all users.
     mutating func removeRole(_ name: AuthName) {
         roles[name] = nil
+        unions = RoleUnions()
         for var user in users.values where user.roles.contains(name) {
             user.roles.removeAll { $0 == name }
             set(user)
         }
     }
+}
+
+/// The permissions of sets of roles. They are computed when a request needs them, so that a change of a role costs neither a
+/// sort of its permissions nor a step for each user.
+private final class RoleUnions: Sendable, Equatable {
+    /// How many sets of roles it holds beyond one for each user.
+    static let maxExternal = 1024
+
+    let known = Mutex<[[AuthName]: UserPermissions]>([:])
+
+    /// It is no part of the state.
+    static func == (_: RoleUnions, _: RoleUnions) -> Bool { true }
 }

@@ -19,15 +19,15 @@ struct KeySpans: Equatable, Sendable {
             case [0]: (permission.key, nil)
             default: (permission.key, permission.rangeEnd)
             }
-        }.sorted { $0.from.lexicographicallyPrecedes($1.from) }
+        }.sorted { $0.from.precedes($1.from) }
         guard var open = spans.first else { return }
         for span in spans.dropFirst() {
             guard let end = open.end else { break }
-            if end.lexicographicallyPrecedes(span.from) {
+            if end.precedes(span.from) {
                 append(open.from)
                 append(end)
                 open = span
-            } else if span.end.map({ end.lexicographicallyPrecedes($0) }) ?? true {
+            } else if span.end.map({ end.precedes($0) }) ?? true {
                 open.end = span.end
             }
         }

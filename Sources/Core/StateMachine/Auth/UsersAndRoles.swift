@@ -72,6 +72,12 @@ package struct AuthRole: Hashable, Sendable {
         writer.string(1, name.text)
         for permission in permissions { writer.nested(2) { permission.encode(into: &$0) } }
     }
+
+    /// Where the permissions for the same range are, or would be. A role from etcd can have several.
+    func positions(of permission: AuthPermission) -> Range<Int> {
+        let start = permissions.partitionPoint { $0.precedes(permission) }
+        return start..<permissions.partitionPoint { !permission.precedes($0) }
+    }
 }
 
 /// A permission. The range has the form of a request's range.
@@ -128,7 +134,7 @@ package struct AuthPermission: Hashable, Sendable, ProtobufRepresentable {
     }
 
     func precedes(_ other: AuthPermission) -> Bool {
-        key == other.key ? rangeEnd.lexicographicallyPrecedes(other.rangeEnd) : key.lexicographicallyPrecedes(other.key)
+        key == other.key ? rangeEnd.precedes(other.rangeEnd) : key.precedes(other.key)
     }
 }
 
