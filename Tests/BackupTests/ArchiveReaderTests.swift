@@ -21,7 +21,9 @@ struct ArchiveReaderTests {
         for point: RestorePoint in [.time(secondOfRevoke), .revision(revision)] {
             #expect(try member.store.keys(at: point) == ["leased": "1", "kept": "old"])
             var leased: [[UInt8]]?
-            try member.store.reader().restore(to: point) { leased = $0.machine.leaseKeys(7, atMost: 9)?.attached.keys }
+            try member.store.reader().restore(to: point) {
+                leased = $0.machine.leaseKeys(7, .keys(atMost: 9))?.attached.keys
+            }
             #expect(leased == [Array("leased".utf8)])
         }
         #expect(try member.store.keys() == ["kept": "new"])

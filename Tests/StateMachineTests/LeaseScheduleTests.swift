@@ -67,9 +67,26 @@ import Testing
     @Test func ofTooManyKeysOnlyTheFirstAndTheLastAreListed() {
         machine.grant(1, ttl: 5)
         for key in ["b", "c", "a"] { machine.put(key, "", lease: 1) }
-        #expect(machine.state.leaseKeys(1, atMost: 3)?.attached == .init(count: 3, keys: [[0x61], [0x62], [0x63]]))
-        #expect(machine.state.leaseKeys(1, atMost: 2)?.attached == .init(count: 3, keys: [[0x61], [0x63]]))
-        #expect(machine.state.leaseKeys(2, atMost: 2) == nil)
+        #expect(
+            machine.state.leaseKeys(1, .keys(atMost: 3))?.attached == .init(count: 3, keys: [[0x61], [0x62], [0x63]]))
+        #expect(machine.state.leaseKeys(1, .keys(atMost: 2))?.attached == .init(count: 3, keys: [[0x61], [0x63]]))
+        #expect(machine.state.leaseKeys(2, .keys(atMost: 2)) == nil)
+    }
+
+    @Test func boundsCoverTheKeysAndAnExactQueryNarrowsThem() {
+        func found(_ detail: LeaseKeys.Detail) -> [String]? {
+            machine.state.leaseKeys(1, detail)?.attached.keys.map { String(decoding: $0, as: UTF8.self) }
+        }
+        machine.grant(1, ttl: 5)
+        for key in ["c", "d", "e"] { machine.put(key, "", lease: 1) }
+        #expect(found(.bounds) == ["c", "e"] && found(.count) == [])
+        for key in ["a", "g"] { machine.put(key, "", lease: 1) }
+        #expect(found(.bounds) == ["a", "g"])
+        machine.delete("a")
+        #expect(
+            found(.bounds) == ["a", "g"] && found(.keys(atMost: 2)) == ["c", "g"] && found(.bounds) == ["c", "g"])
+        machine.delete("c", "e")
+        #expect(found(.bounds) == ["e", "g"] && machine.state.leaseKeys(1, .count)?.attached.count == 2)
     }
 
     @Test func leasesAreListedForWhoMayReadAllTheirKeys() {

@@ -85,6 +85,7 @@ function M.init(conf)
   if #rules == 0 and base.named and base.anonymous then hook.skip("authz") end
   if base.named and not base.anonymous and maps_roles(conf) then hook.cluster_roles() end
   hook.pure("authz")
+  hook.lease_ranges()
   return identity.init(conf)
 end
 

@@ -186,6 +186,11 @@ function hook.skip(name) end
 ---@param name "authz"|"admit_validate"
 function hook.pure(name) end
 
+---Lets `authz` judge the keys of a lease as one range that covers them, which takes the same time for any number of keys. If the hook rejects the range, it runs again with the keys themselves.
+---
+---May be called in init.
+function hook.lease_ranges() end
+
 ---`authn` also gets the SPIFFE id of a verified client certificate, if the call has no token. The identity expires with the certificate, and an id that no plugin recognizes is ignored.
 ---
 ---May be called in init.

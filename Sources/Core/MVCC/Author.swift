@@ -27,16 +27,22 @@ package struct Author: Sendable, Equatable {
     package init(stored: UnsafeRawBufferPointer) {
         guard let reason = stored.first.flatMap(EventReason.init) else { return }
         self.reason = reason
-        var reader = ProtoReader(UnsafeRawBufferPointer(rebasing: stored[1...]))
-        if reason == .plugin, let name = try? reader.block(), !name.isEmpty {
-            plugin = String(decoding: name, as: UTF8.self)
-        }
+        var reader = ProtoReader(stored)
+        plugin = Self.readPlugin(&reader)
         guard let member = try? reader.block(), let start = try? reader.varint(),
             let loop = try? reader.varint(), let number = try? reader.varint()
         else { return }
         let id = "\(String(start, radix: 36))-\(loop).\(String(number, radix: 36))"
         requestID = member.isEmpty ? id : String(decoding: member, as: UTF8.self) + "/" + id
         user = String(decoding: stored.suffix(reader.remainingCount), as: UTF8.self)
+    }
+
+    /// Reads a stored author up to its signature.
+    static func readPlugin(_ reader: inout ProtoReader) -> String? {
+        guard (try? reader.varint()) == UInt64(EventReason.plugin.rawValue), let name = try? reader.block(),
+            !name.isEmpty
+        else { return nil }
+        return String(decoding: name, as: UTF8.self)
     }
 
     /// What is stored of a user's name: whole characters only.

@@ -1,3 +1,5 @@
+import MoonraftKVCodec
+
 /// Why keys changed. The numbers are stored.
 package enum EventReason: UInt8, CaseIterable, Sendable {
     case client, transaction, leaseExpired, leaseRevoked, plugin
@@ -83,7 +85,10 @@ package struct EventRecords: RandomAccessCollection, Equatable, Sendable {
 
     /// The plugin that has added the event at this position.
     package func plugin(of position: Int) -> String? {
-        authors[position].first == EventReason.plugin.rawValue ? author(of: position).plugin : nil
+        authors[position].withUnsafeBytes { stored in
+            var reader = ProtoReader(stored)
+            return Author.readPlugin(&reader)
+        }
     }
 
     /// The bytes of an event's key, record or whole field.

@@ -51,12 +51,7 @@ extension MVCCStore {
     /// The record of a key as a read at this revision finds it; nil if the key did not exist then.
     package func record(of key: [UInt8], at revision: Int64, reader: RecordReader) throws(MVCCError) -> [UInt8]? {
         try withSnapshot(reader: reader) { snapshot throws(MVCCError) in
-            let revision = try readRevision(revision, current: currentRevision)
-            guard let found = key.withUnsafeBytes(index.find).flatMap({ Self.versionBefore(revision + 1, $0) }) else {
-                return nil
-            }
-            guard let record = snapshot.record(at: found) else { throw .corruptRecord(found) }
-            return Array(record)
+            try snapshot.record(of: key, at: revision).map { Array($0) }
         }
     }
 }

@@ -172,6 +172,18 @@ package struct StoreSnapshot {
     /// Nil when the record is damaged.
     package mutating func record(at revision: Revision) -> UnsafeRawBufferPointer? { store.record(revision, &session) }
 
+    /// The record of a key as a read at this revision finds it; nil if the key did not exist then.
+    ///
+    /// - Parameter revision: 0 for the current one.
+    package mutating func record(of key: [UInt8], at revision: Int64) throws(MVCCError) -> UnsafeRawBufferPointer? {
+        let next = try store.readRevision(revision, current: self.revision) + 1
+        guard let entry = key.withUnsafeBytes({ store.index.find($0) }),
+            let found = MVCCStore.versionBefore(next, entry)
+        else { return nil }
+        guard let record = record(at: found) else { throw .corruptRecord(found) }
+        return record
+    }
+
     package mutating func range(
         _ query: RangeQuery, into writer: inout ByteWriter
     ) throws(MVCCError) -> RangeResult {

@@ -406,10 +406,10 @@ package final class Node: Sendable {
 
     /// The keys of a lease, according to the entries applied on this member.
     package func leaseKeys(
-        _ id: Int64, for user: String, atMost limit: Int, _ waiter: any ResponseWaiter<LeaseKeys?>,
+        _ id: Int64, for user: String, _ detail: LeaseKeys.Detail, _ waiter: any ResponseWaiter<LeaseKeys?>,
         _ scheduler: (any TurnScheduler)? = nil
     ) -> Bool {
-        turns.offer(.leaseKeys(id, user: user, atMost: limit, waiter), scheduler, isCritical: true)
+        turns.offer(.leaseKeys(id, user: user, detail, waiter), scheduler, isCritical: true)
     }
 
     /// Whether a user may renew, revoke or extend a lease and list its keys, according to the entries applied on this

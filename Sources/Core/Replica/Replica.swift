@@ -108,8 +108,8 @@ package final class Replica {
             ask(.renew(id, .local(waiter)), since: now)
         case .leaseTimeToLive(let id, let withKeys, let waiter):
             ask(.timeToLive(id, withKeys: withKeys, .local(waiter)), since: now)
-        case .leaseKeys(let id, let user, let limit, let waiter):
-            respond(waiter, .success(machine.leaseKeys(id, for: user, atMost: limit)))
+        case .leaseKeys(let id, let user, let detail, let waiter):
+            respond(waiter, .success(machine.leaseKeys(id, for: user, detail)))
         case .leaseAccess(let id, let user, let waiter):
             respond(waiter, .success(machine.mayUse(lease: id, by: user)))
         case .dryRun(let entry, let waiter):

@@ -29,6 +29,15 @@ func readFields(
 }
 
 extension ProtoReader {
+    /// Skips to the next occurrence of a `bytes` or message field; nil if there is none.
+    mutating func nextSlice(ofField field: UInt32) throws(DecodeError) -> UnsafeRawBufferPointer? {
+        while let tag = try next() {
+            if tag.field == field { return try slice(tag) }
+            try skip(tag)
+        }
+        return nil
+    }
+
     /// A `string` field.
     mutating func text(_ tag: ProtoTag) throws(DecodeError) -> String {
         let bytes = try slice(tag)

@@ -22,6 +22,8 @@ final class Lease {
     var checkpointedAt: Int64
     /// Keys whose newest record refers to this lease.
     var keys: Set<HashedKey> = []
+    /// Those of `keys`; nil until a query has asked for them.
+    var bounds: KeyBounds?
     /// The memory that each member needs to delete these keys, which happens in one step.
     var deleteBytes = 0
     /// Where the keys are that scripts have attached.
@@ -63,6 +65,12 @@ final class Lease {
     /// The keys that a user must be allowed to write in order to use the lease.
     func guardedKeys(for user: AuthName) -> Set<HashedKey> { scriptKeys.guarded(keys, for: user.text) }
 
+    /// - Parameter areExact: whether both must be keys of the lease.
+    func findBounds(areExact: Bool) -> KeyBounds? {
+        if bounds == nil || (areExact && bounds?.areExact == false) { bounds = KeyBounds(keys) }
+        return bounds
+    }
+
     /// The keys in ascending order.
     ///
     /// - Parameter noteProgress: called for each small step of the sort.
@@ -81,7 +89,7 @@ final class Lease {
         let sorted = heads.sorted { left, right in
             noteProgress()
             return left.head != right.head
-                ? left.head < right.head : keys[left.position].lexicographicallyPrecedes(keys[right.position])
+                ? left.head < right.head : keys[left.position].precedes(keys[right.position])
         }
         return sorted.map { keys[$0.position] }
     }

@@ -123,19 +123,22 @@ final class Lessor {
     private(set) var largestDeleteBytes = 0
 
     func attach(_ key: UnsafeRawBufferPointer, to id: Int64) {
-        guard let lease = leases[id], lease.keys.insert(HashedKey(key)).inserted else { return }
+        guard let lease = leases[id], case (true, let added) = lease.keys.insert(HashedKey(key)) else { return }
+        lease.bounds?.add(added.bytes)
         lease.deleteBytes += RequestCost.deleteBytes(keys: 1, keyBytes: key.count)
         largestDeleteBytes = max(largestDeleteBytes, lease.deleteBytes)
     }
 
     func detach(_ key: UnsafeRawBufferPointer, from id: Int64) {
-        guard let lease = leases[id], lease.keys.remove(HashedKey(key)) != nil else { return }
+        guard let lease = leases[id], let removed = lease.keys.remove(HashedKey(key)) else { return }
+        lease.bounds?.remove(removed.bytes)
         lease.deleteBytes -= RequestCost.deleteBytes(keys: 1, keyBytes: key.count)
     }
 
     func detachAll() {
         for lease in leases.values {
             lease.keys = []
+            lease.bounds = nil
             lease.deleteBytes = 0
         }
     }

@@ -28,7 +28,7 @@ package enum QuotaCost {
         }
         return entry.withUnsafeBytes { bytes in
             guard let command = try? Command.parse(bytes) else { return 0 }
-            let added = command.writeSet.isEmpty ? 0 : (try? PluginWriteSet(command.writeSet)).map(writeSet) ?? 0
+            let added = (try? PluginWriteSet.cost(in: command.writeSet)) ?? 0
             switch command.kind {
             case .put: return added &+ ((try? PutRequestView(command.body)).map(put) ?? 0)
             case .txn: return added &+ ((try? TxnRequestView(command.body)).map { txn($0, put) } ?? 0)
@@ -37,9 +37,6 @@ package enum QuotaCost {
             }
         }
     }
-
-    /// The cost of all added writes, whichever of them will run.
-    package static func writeSet(_ writeSet: PluginWriteSet) -> Int64 { writeSet.writes.reduce(0) { $0 &+ $1.cost } }
 
     private static func branch(_ operations: [RequestOpView], _ put: (PutRequestView) -> Int64) -> Int64 {
         var sum: Int64 = 0

@@ -32,6 +32,13 @@ void moonraft_vm_return_string(moonraft_vm *vm, const uint8_t *bytes, size_t cou
     append(vm, bytes, count);
 }
 
+void moonraft_vm_return_pair(moonraft_vm *vm, moonraft_pair pair, const uint8_t *key, const uint8_t *value) {
+    append_tag(vm, MOONRAFT_PAIR);
+    append(vm, &pair, sizeof pair);
+    append(vm, key, pair.key_count);
+    append(vm, value, pair.value_count);
+}
+
 void moonraft_vm_return_encoded(moonraft_vm *vm, const uint8_t *bytes, size_t count) { append(vm, bytes, count); }
 
 void moonraft_vm_set_error(moonraft_vm *vm, const uint8_t *bytes, size_t count) {

@@ -105,6 +105,30 @@ static void encode(lua_State *L, buffer *out, int index, int depth) {
 
 void marshal_encode(lua_State *L, buffer *out, int index) { encode(L, out, lua_absindex(L, index), 0); }
 
+static void set_integer(lua_State *L, const char *name, int64_t value) {
+    lua_pushinteger(L, value);
+    lua_setfield(L, -2, name);
+}
+
+// The value follows the key.
+static void push_pair(lua_State *L, const moonraft_pair *pair, const char *key) {
+    lua_createtable(L, 0, 6);
+    lua_pushlstring(L, key, pair->key_count);
+    lua_setfield(L, -2, "key");
+    if (pair->has_value) {
+        lua_pushlstring(L, key + pair->key_count, pair->value_count);
+        lua_setfield(L, -2, "value");
+    }
+    if (pair->is_pending) {
+        pending_mark(L);
+        return;
+    }
+    set_integer(L, "create_revision", pair->create_revision);
+    set_integer(L, "mod_revision", pair->mod_revision);
+    set_integer(L, "version", pair->version);
+    set_integer(L, "lease", pair->lease);
+}
+
 // Data from Swift should always be well formed. The checks turn a bug there into an error instead of an invalid
 // read.
 //
@@ -166,11 +190,15 @@ static const uint8_t *decode(lua_State *L, const uint8_t *p, const uint8_t *end,
         }
         return p + 1;
     }
-    case MOONRAFT_PENDING:
-        if (left == 0 || *p != MOONRAFT_MAP) break;
-        p = decode(L, p, end, depth, fields);
-        pending_mark(L);
-        return p;
+    case MOONRAFT_PAIR: {
+        moonraft_pair pair;
+        if (left < sizeof pair) break;
+        memcpy(&pair, p, sizeof pair);
+        p += sizeof pair;
+        if ((size_t)(end - p) < (size_t)pair.key_count + pair.value_count) break;
+        push_pair(L, &pair, (const char *)p);
+        return p + pair.key_count + pair.value_count;
+    }
     case MOONRAFT_MAP: {
         luaL_checkstack(L, 4, "value nested too deep");
         lua_createtable(L, 0, *fields);

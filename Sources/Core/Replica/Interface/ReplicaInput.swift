@@ -17,7 +17,7 @@ package enum ReplicaInput: Sendable {
     case leaseTimeToLive(Int64, withKeys: Bool, any ResponseWaiter<LeaseStatus?>)
     /// The keys of a lease, according to the entries applied on this member.
     /// The response is nil if the lease does not exist.
-    case leaseKeys(Int64, user: String, atMost: Int, any ResponseWaiter<LeaseKeys?>)
+    case leaseKeys(Int64, user: String, LeaseKeys.Detail, any ResponseWaiter<LeaseKeys?>)
     /// Whether a user may use a lease (`StateMachine.mayUse`), according to the entries applied on this member.
     case leaseAccess(Int64, user: Principal, any ResponseWaiter<Bool>)
     /// Checks an entry against the applied state, without proposing it.

@@ -12,7 +12,8 @@ struct WritePlan {
     /// The command's own operations in order, with their paths in a transaction.
     private var own: [(path: String, operation: Operation)] = []
     /// All writes that plugins have added, and whether each one runs.
-    private var writeSet: [(write: AddedWrite, runs: Bool)] = []
+    private var writeSet: [AddedWrite] = []
+    private var isRunning: [Bool] = []
     /// False if the command is a transaction that takes its failure branch.
     private(set) var succeeds = true
 
@@ -43,8 +44,9 @@ struct WritePlan {
         default: break
         }
         guard let writes = writeSet?.writes, !writes.isEmpty else { return }
-        let paths = paths
-        self.writeSet = writes.map { ($0, $0.path.isEmpty || paths.contains($0.path)) }
+        let paths = writes.allSatisfy(\.path.isEmpty) ? [] : paths
+        self.writeSet = writes
+        isRunning = writes.indices.map { writes[$0].path.isEmpty || paths.contains(writes[$0].path) }
     }
 
     private mutating func add(_ request: TxnRequestView, _ branches: inout ArraySlice<Bool>, at start: String) {
@@ -64,7 +66,11 @@ struct WritePlan {
     var paths: Set<String> { Set(own.map(\.path)) }
 
     /// The added writes that run.
-    var added: [AddedWrite] { writeSet.filter(\.runs).map(\.write) }
+    var added: [AddedWrite] { isRunning.contains(false) ? running(among: writeSet.count) : writeSet }
+
+    private func running(among count: Int) -> [AddedWrite] {
+        zip(writeSet.prefix(count), isRunning).filter(\.1).map(\.0)
+    }
 
     /// The puts of the command that run.
     var puts: [PutRequestView] {
@@ -74,7 +80,7 @@ struct WritePlan {
     func runs(_ position: OperationPosition) -> Bool {
         switch position {
         case .own(let path): path.isEmpty || own.contains { $0.path == path }
-        case .added(let index): writeSet.indices.contains(index) && writeSet[index].runs
+        case .added(let index): isRunning.indices.contains(index) && isRunning[index]
         }
     }
 
@@ -83,12 +89,12 @@ struct WritePlan {
     /// - Parameter interval: leaves out the puts of other keys. Their values are then kept too.
     func forecast(before position: OperationPosition? = nil, in interval: KeyInterval? = nil) -> WriteForecast {
         var own = own[...]
-        var writeSet = writeSet[...]
+        var addedCount = writeSet.count
         switch position {
         case .own(let path)?:
             own = own.prefix { $0.path != path }
-            writeSet = []
-        case .added(let index)?: writeSet = writeSet.prefix(max(index, 0))
+            addedCount = 0
+        case .added(let index)?: addedCount = max(index, 0)
         case nil: break
         }
         var forecast = WriteForecast()
@@ -100,7 +106,7 @@ struct WritePlan {
             case .put, .read: break
             }
         }
-        for write in writeSet.filter(\.runs).map(\.write).withoutOverwritten {
+        for write in running(among: addedCount).withoutOverwritten {
             if write.value == nil {
                 forecast.delete(write.key, write.rangeEnd)
             } else if interval?.contains(write.key) ?? true {

@@ -21,10 +21,11 @@ extension StateMachine {
             return result
         }
 
+        let added = plan.added
         openWriteSet = OpenWriteSet(
-            writes: plan.added.withoutOverwritten, leases: writeSet.leases, now: now, signature: command.signature)
+            writes: added.withoutOverwritten, leases: writeSet.leases, now: now, signature: command.signature)
         defer { openWriteSet = nil }
-        try check(writeSet.leases, plan.added, command, requester)
+        try check(writeSet.leases, added, command, requester)
         var result = try applyIfPreconditionsHold(command, plan, requester, now)
         // The other errors of a result depend on the member, and concern only the response.
         guard result.error != .preconditionNotMet else { return result }
@@ -65,6 +66,7 @@ extension StateMachine {
     // MARK: Checks
 
     private func firstStale(_ reads: [TrackedRead]) -> StaleRead? {
+        if reads.isEmpty { return nil }
         store.begin(reader: reader)
         defer { store.commit() }
         for (position, read) in reads.enumerated() {
@@ -90,6 +92,10 @@ extension StateMachine {
         case .value(let value):
             return store.metadata(inTransaction: key).flatMap(keyValue)?.value.elementsEqual(value) ?? false
         case .unchanged(let keys, let revision):
+            if rangeEnd.isEmpty {
+                let written = store.metadata(inTransaction: key)?.modRevision
+                return written.map { keys == 1 && $0 <= revision } ?? (keys == 0)
+            }
             // The range may have grown a lot, so the search for the changed key ends after as many as the script has seen.
             var visited = 0
             store.metadataInRange(key: key, rangeEnd: rangeEnd) { key, metadata in

@@ -17,12 +17,15 @@ package struct Derivation: Equatable, Sendable {
 
     /// `BINDING/NAME`.
     package let job: String
+    /// The id of the binding.
+    package let plugin: String
     package let prefixes: [[UInt8]]
     package let sources: [[UInt8]]
     package let fingerprint: Fingerprint
 
     package init(job: String, prefixes: [[UInt8]], sources: [[UInt8]], fingerprint: Fingerprint) {
         self.job = job
+        plugin = String(job.prefix { $0 != "/" })
         self.prefixes = prefixes
         self.sources = sources
         self.fingerprint = fingerprint
@@ -42,9 +45,6 @@ package struct Derivation: Equatable, Sendable {
             $0.fingerprint = .init(fingerprint)
         }
     }
-
-    /// The id of the binding.
-    package var plugin: String { String(job.prefix { $0 != "/" }) }
 
     package func derives(_ key: some Sequence<UInt8>) -> Bool { prefixes.contains { key.starts(with: $0) } }
 

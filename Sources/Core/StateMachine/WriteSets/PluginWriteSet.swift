@@ -36,6 +36,7 @@ package struct PluginWriteSet: Equatable, Sendable {
 
     package var encoded: [UInt8] {
         ByteWriter.encode { writer in
+            writer.bytes.reserveCapacity(64 * (1 + reads.count + writes.count))
             writer.uint64(1, proposer)
             for read in reads { writer.nested(2, read.encode) }
             for write in writes { writer.nested(3, write.encode) }
@@ -78,12 +79,22 @@ package struct PluginWriteSet: Equatable, Sendable {
         guard endsLease || (writes.count <= Self.maxWrites && reads.count <= Self.maxReads) else { throw .malformed }
     }
 
-    /// Decodes only ``seenBy``.
-    static func seenBy(in bytes: UnsafeRawBufferPointer) throws(ApplyError) -> [Derivation.Fingerprint] {
-        var fingerprints: [Derivation.Fingerprint] = []
-        try readFields(bytes) { (reader, tag) throws(DecodeError) in
-            if tag.field == 9 { fingerprints.append(try reader.slice(tag).array) } else { try reader.skip(tag) }
+    /// The ``QuotaCost`` of all added puts, whichever of them will run. It reads them in place.
+    static func cost(in bytes: UnsafeRawBufferPointer) throws(DecodeError) -> Int64 {
+        var cost: Int64 = 0
+        var reader = ProtoReader(bytes)
+        while let write = try reader.nextSlice(ofField: 3) {
+            var fields = ProtoReader(write)
+            if let put = try fields.nextSlice(ofField: 3) { cost &+= QuotaCost.put(try PutRequestView(put)) }
         }
+        return cost
+    }
+
+    /// Decodes only ``seenBy``.
+    static func seenBy(in bytes: UnsafeRawBufferPointer) throws(DecodeError) -> [Derivation.Fingerprint] {
+        var fingerprints: [Derivation.Fingerprint] = []
+        var reader = ProtoReader(bytes)
+        while let fingerprint = try reader.nextSlice(ofField: 9) { fingerprints.append(fingerprint.array) }
         return fingerprints
     }
 }
@@ -171,16 +182,17 @@ extension [AddedWrite] {
     /// Leaves out each write of a single key that a later write undoes, so watchers get one event for such a key.
     var withoutOverwritten: Self {
         guard count > 1 else { return self }
-        var later: Set<HashedKey> = []
+        var later = Set<HashedKey>(minimumCapacity: count)
         var laterRanges: [KeyInterval] = []
-        return reversed().filter { write in
-            guard write.rangeEnd.isEmpty else {
-                laterRanges.append(KeyInterval(write.key, write.rangeEnd))
+        let kept = indices.reversed().filter { position in
+            let key = self[position].key
+            guard self[position].rangeEnd.isEmpty else {
+                laterRanges.append(KeyInterval(key, self[position].rangeEnd))
                 return true
             }
-            return later.insert(HashedKey(bytes: write.key)).inserted
-                && !laterRanges.contains { $0.contains(write.key) }
-        }.reversed()
+            return later.insert(HashedKey(bytes: key)).inserted && !laterRanges.contains { $0.contains(key) }
+        }
+        return kept.count == count ? self : kept.reversed().map { self[$0] }
     }
 }
 

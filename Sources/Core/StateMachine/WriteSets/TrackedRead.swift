@@ -28,6 +28,8 @@ package struct TrackedRead: Hashable, Sendable {
 
     package func hash(into hasher: inout Hasher) {
         hasher.combine(HashedKey(bytes: key))
+        // A single key has few different reads.
+        if rangeEnd.isEmpty { return }
         hasher.combine(HashedKey(bytes: rangeEnd))
         hasher.combine(expectation)
     }

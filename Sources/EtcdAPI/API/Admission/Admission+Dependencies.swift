@@ -28,8 +28,9 @@ extension Admission {
         case .lease:
             if isCurrent { return findLease(resume) }
             wait(for: .readIndex) { [self] failure in failure == nil ? findLease(resume) : resume(failure) }
-        case .appliedState, .chosenLeases:
+        case .appliedState, .chosenLeases, .eachLeaseKey:
             keepSideEffects()
+            if dependency == .eachLeaseKey { needsEachLeaseKey = true }
             if dependency == .appliedState { attempts?.needsAppliedState = true }
             resume(nil)
         case .provider:
@@ -79,14 +80,14 @@ extension Admission {
 
     private func findLeaseKeys(_ resume: @escaping (RPCStatus?) -> Void) {
         let ids = Set(evaluation?.leaseIDs ?? []).union(chosenLeases)
-        guard let limit = evaluation?.request.maxShownLeaseKeys, !ids.isEmpty else {
+        guard let detail = evaluation?.leaseDetail(needsEachKey: needsEachLeaseKey), !ids.isEmpty else {
             preconditionFailure("a request to \(method) waits for the keys of leases, but uses none")
         }
-        var found = RequestLeases(method)
+        var found = RequestLeases(method, detail)
         var failure: RPCStatus?
         var outstanding = ids.count
         for id in ids {
-            context.keys(ofLease: id, for: evaluation?.identity.user ?? "", atMost: limit) { [self] result in
+            context.keys(ofLease: id, for: evaluation?.identity.user ?? "", detail) { [self] result in
                 switch result {
                 case .success(let keys): found.add(id, keys)
                 case .failure(let status): failure = status
@@ -108,7 +109,7 @@ extension Admission {
             evaluation.supply(lease)
             resume(nil)
         }
-        context.keys(ofLease: id, atMost: PluginRequest.maxLeaseKeys) { [context] result in
+        context.keys(ofLease: id, .keys(atMost: PluginRequest.maxLeaseKeys)) { [context] result in
             let lease: LeaseKeys
             switch result {
             case .success(let known?): lease = known

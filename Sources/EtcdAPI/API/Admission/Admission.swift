@@ -24,6 +24,8 @@ package final class Admission {
     var leases: RequestLeases?
     /// The leases to which scripts have attached keys in an earlier evaluation, although the client has not named them.
     var chosenLeases: Set<Int64> = []
+    /// Whether an `authz` hook has rejected the range that covers the keys of the leases.
+    var needsEachLeaseKey = false
     /// Whether the member deletes keys by itself (``PluginRequest/isForced``).
     var isForced = false
     /// Nil if no plugin is bound to the method, and before the `identity` check.
@@ -153,7 +155,7 @@ extension Decision.Dependency {
         case .readIndex, .readIndexIfPossible, .lease: .readIndex
         case .auditRecord: .audit
         case .provider, .otherRequests: .plugins
-        case .plugins, .leaseKeys, .appliedState, .turn, .chosenLeases, .signingKeys: .queue
+        case .plugins, .leaseKeys, .appliedState, .turn, .chosenLeases, .eachLeaseKey, .signingKeys: .queue
         }
     }
 }

@@ -102,6 +102,14 @@ final class HookEvaluation {
         return request.usesLeases && chain.set.showsLeaseKeys(to: request.rpc)
     }
 
+    /// Only `authz` sees the keys of a lease that does not end, so other requests do not pay for them.
+    func leaseDetail(needsEachKey: Bool) -> LeaseKeys.Detail {
+        let each = LeaseKeys.Detail.keys(atMost: request.maxShownLeaseKeys)
+        if request.endsLease || needsEachKey { return each }
+        guard chain.set.selects(request.rpc).contains(.authz) else { return .count }
+        return chain.set.acceptsLeaseRanges ? .bounds : each
+    }
+
     var leaseIDs: [Int64] { RequestLeases.ids(in: request) }
 
     /// The leases to which scripts attach keys for the caller, and whose keys the `authz` hooks have not seen.
@@ -130,6 +138,7 @@ final class HookEvaluation {
         self.leases = leases
         leases?.attachGuardedKeys(to: &request)
         phase = .authorizing
+        state.showsLeaseBounds = leases?.showsBounds == true
         state.hasReadIndex = hasReadIndex
         state.pending = attempts?.needsAppliedState == true ? nil : gate.conflicts.pending
         state.providerCalls = gate.providerCalls(of: call)
@@ -172,12 +181,14 @@ final class HookEvaluation {
     func mutate(_ message: UnsafeRawBufferPointer) -> Decision {
         endAuthorization()
         if isEmptyScript { return .allow }
+        let before = request.ops
         let decision = run {
             let (decision, isChanged) = chain.mutate(&request, identity)
             if isChanged { phase = .admitting(hasChangedOperations: true) }
             return decision
         }
-        guard decision.isAllowed, hasChangedOperations else { return decision }
+        // Added writes are not a part of the message.
+        guard decision.isAllowed, hasChangedOperations, !request.ops.starts(with: before) else { return decision }
         return rewrite(message).map(Decision.deny) ?? decision
     }
 
@@ -335,6 +346,7 @@ final class HookEvaluation {
     /// - Returns: the trail for the request's result; nil if no plugin needs one.
     func record(_ rejection: RPCStatus?, number: UInt64, traceID: String?) -> AuditTrail? {
         let outcome = Outcome()
+        let audited = audited
         if rejection == nil { outcome.preconditions = state.preconditions }
         if case .drafted(let draft) = phase { outcome.draft = draft }
         if case .cleared(let draft, let writeSet) = phase {

@@ -13,8 +13,15 @@ struct RequestLeases {
     /// Leases that do not exist.
     private var unknown: Set<Int64> = []
     private let method: Method
+    private let detail: LeaseKeys.Detail
 
-    init(_ method: Method) { self.method = method }
+    init(_ method: Method, _ detail: LeaseKeys.Detail) {
+        self.method = method
+        self.detail = detail
+    }
+
+    /// Whether `authz` sees a range that may be wider than necessary.
+    var showsBounds: Bool { detail == .bounds && found.values.contains { !$0.guarded.isComplete } }
 
     /// The leases that a request uses, without duplicates.
     static func ids(in request: PluginRequest) -> [Int64] {

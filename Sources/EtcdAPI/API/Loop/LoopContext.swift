@@ -173,14 +173,14 @@ package final class LoopContext {
 
     /// The keys of a lease on this member. The result is nil if the lease does not exist.
     func keys(
-        ofLease id: Int64, for user: String = "", atMost limit: Int,
+        ofLease id: Int64, for user: String = "", _ detail: LeaseKeys.Detail,
         _ body: @escaping (Result<LeaseKeys?, RPCStatus>) -> Void
     ) {
         let query = PendingQuery<LeaseKeys?>(loopIndex: loop.index) { response in
             body(response.mapError { RPCStatus($0) })
         }
         progress.offer(waitingSince: loop.now) { [node, turns] in
-            node.leaseKeys(id, for: user, atMost: limit, query, turns)
+            node.leaseKeys(id, for: user, detail, query, turns)
         } orFail: {
             body(.failure(RPCStatus($0)))
         }

@@ -2,11 +2,10 @@ import MoonraftBase
 import MoonraftKVCodec
 import MoonraftPluginRuntime
 import MoonraftRPC
-import MoonraftWire
 
 extension ScriptCall {
     /// Decodes moonraftpb.CallRequest {1 name, 2 arguments}.
-    init(_ message: UnsafeRawBufferPointer) throws(DecodeError) {
+    convenience init(_ message: UnsafeRawBufferPointer) throws(DecodeError) {
         var name = UnsafeRawBufferPointer(start: nil, count: 0)
         var arguments = [UInt8]()
         var reader = ProtoReader(message)
@@ -21,7 +20,7 @@ extension ScriptCall {
     }
 
     /// The key on which a caller needs permission to read and write.
-    var key: [UInt8] { Self.keyPrefix + name.utf8 }
+    var key: [UInt8] { request.ops.first?.key ?? Self.keyPrefix + name.utf8 }
 
     /// Whether a put of this key is a call.
     static func isCall(_ key: UnsafeRawBufferPointer) -> Bool {
@@ -44,11 +43,15 @@ extension ScriptCall {
     /// A transaction that does nothing itself. Its other branch needs the permissions of the call, so apply checks these
     /// again if roles have changed.
     var command: [UInt8] {
-        let delete = Etcdserverpb_DeleteRangeRequest.with {
-            $0.key = .init(key)
-            $0.prevKv = true
+        // TxnRequest {3 failure: RequestOp {3 request_delete_range {1 key, 3 prev_kv}}}
+        ByteWriter.encode { txn in
+            txn.nested(3) { operation in
+                operation.nested(3) {
+                    $0.data(1, key)
+                    $0.bool(3, true)
+                }
+            }
         }
-        return Etcdserverpb_TxnRequest.with { $0.failure = [.with { $0.requestDeleteRange = delete }] }.encoded
     }
 }
 

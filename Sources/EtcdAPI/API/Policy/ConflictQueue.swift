@@ -24,8 +24,15 @@ final class ConflictQueue {
 
         /// What the operations write: their keys, and the leases to which they attach keys.
         static func writes(of ops: [PluginOp]) -> [KeyInterval] {
-            ops.filter(\.isWrite).map(\.interval)
-                + Set(ops.lazy.filter { $0.kind == .put && $0.lease != 0 }.map(\.lease)).map(KeyInterval.init(lease:))
+            var writes: [KeyInterval] = []
+            writes.reserveCapacity(ops.count)
+            var leases: Set<Int64> = []
+            for i in ops.indices where ops[i].isWrite {
+                writes.append(ops[i].interval)
+                let lease = ops[i].kind == .put ? ops[i].lease : 0
+                if lease != 0, leases.insert(lease).inserted { writes.append(KeyInterval(lease: lease)) }
+            }
+            return writes
         }
     }
 

@@ -78,10 +78,10 @@ package final class PolicyGate {
         return !plugins.set.selects(kind).isEmpty || isOutdated
     }
 
-    /// Whether a plugin is bound to a put. If the put names a lease, the other keys of the lease count too.
+    /// Whether a plugin is bound to a put. If the put names a lease, the other keys of the lease count for `authz`.
     func selects(_ put: PutRequestView) -> Bool {
         refreshIfReloaded()
-        if put.lease != 0, plugins.set.showsLeaseKeys(to: .put) { return true }
+        if put.lease != 0, plugins.set.selects(.put).contains(.authz) { return true }
         return plugins.set.selectsAny(.put, key: put.key, rangeEnd: UnsafeRawBufferPointer(start: nil, count: 0))
     }
 

@@ -64,7 +64,7 @@ final class LeaseService {
         let user = access.user(caller)
         let readable = keys.filter { user?.mayRead($0, []) == true }
         if readable.count == keys.count { return body(keys) }
-        request.context.keys(ofLease: id, for: caller.user.text, atMost: .max) { result in
+        request.context.keys(ofLease: id, for: caller.user.text, .keys(atMost: .max)) { result in
             guard let local = try? result.get(),
                 Set(keys).subtracting(readable).isSubset(of: Set(local.attached.keys).subtracting(local.guarded.keys))
             else {

@@ -13,7 +13,7 @@ package final class PluginSharedState: Sendable {
             past: [HookStatistics](repeating: HookStatistics(), count: PluginHook.allCases.count)
         ))
     private let statistics = Mutex(Statistics())
-    private let scripts = Mutex([String: ScriptStatistics]())
+    private let scripts = Mutex([PluginHook: [String: ScriptStatistics]]())
     /// The conflicts of its admission hooks.
     package let hookConflicts = ScriptStatistics()
     private let remoteSinks = Mutex([String: SinkDelivery]())
@@ -75,10 +75,9 @@ package final class PluginSharedState: Sendable {
     /// The statistics of a script that the manifest declares.
     package func statistics(of function: String, _ hook: PluginHook) -> ScriptStatistics {
         scripts.withLock { scripts in
-            let name = "\(hook.name) \(function)"
-            if let known = scripts[name] { return known }
+            if let known = scripts[hook]?[function] { return known }
             let new = ScriptStatistics()
-            scripts[name] = new
+            scripts[hook, default: [:]][function] = new
             return new
         }
     }

@@ -26,6 +26,8 @@ package final class HookScope {
     package var notes = HookNotes()
 
     package var request = PluginRequest(rpc: .range)
+    /// Of `request`, once the running hook has read the store.
+    private var operations: OperationIndex?
     /// Valid during `authn` only.
     package var password: [UInt8]?
     package var token: [UInt8]?
@@ -126,6 +128,7 @@ package final class HookScope {
     func showOps() { show(request.ops) }
 
     private func show(_ ops: [PluginOp]) {
+        operations = nil
         moonraft_view_clear_ops(view)
         requestBytes = extraBytes
         ops.withUnsafeBufferPointer { ops in
@@ -162,6 +165,7 @@ package final class HookScope {
 
     /// Copies one changed operation into the view.
     func updateOp(_ index: Int) {
+        operations?.noteEdit(at: index)
         let op = request.ops[index]
         var header = withUnsafePointer(to: op) { Self.header($0) }
         op.key.withUnsafeBufferPointer { key in
@@ -198,6 +202,7 @@ package final class HookScope {
     package func set(_ field: Int, _ value: Int64) { moonraft_view_set_integer(view, field.int32, value) }
 
     func clearNotes() {
+        operations = nil
         replay.clear()
         notes.clear()
     }
@@ -215,23 +220,36 @@ package final class HookScope {
         refuse(rules.judgesLargeDelete ? "\(reason); \(ChangeFinder.adviceToSplit)" : reason)
     }
 
+    /// The writes of its request that a read sees.
+    enum VisibleWrites {
+        case none
+        /// Those of the running hook, and ``visibleWrites``.
+        case own
+        /// Also those of the client and of other plugins, as for a rule.
+        case all
+    }
+
     /// The store as the running hook reads it.
-    ///
-    /// - Parameter seesRequest: whether that is after the writes of the request, as for a rule.
-    func trackedStore(_ store: any PluginStoreView, for plugin: LoadedPlugin, seesRequest: Bool = false) -> TrackedStore
+    func trackedStore(_ view: any PluginStoreView, for plugin: LoadedPlugin, seeing writes: VisibleWrites)
+        -> TrackedStore
     {
-        if seesRequest && rules.requestWrites == nil {
-            rules.requestWrites = RequestWrites(rules.forcedWrites + request.ops)
+        if tracksReads && state.reads == nil { state.reads = ReadSet(revision: view.revision) }
+        let operations = operations ?? OperationIndex()
+        self.operations = operations
+        var store = TrackedStore(
+            store: view, reads: tracksReads ? state.reads : nil, reader: plugin.mode == .enforce ? plugin.id : nil,
+            pending: tracksReads ? state.pending : nil, ops: request.ops, operations: operations)
+        if writes == .none { return store }
+        if writes == .all {
+            if rules.requestWrites == nil { rules.requestWrites = RequestWrites(rules.forcedWrites + request.ops) }
+            store.requestWrites = rules.requestWrites
         }
-        if tracksReads && state.reads == nil { state.reads = ReadSet(revision: store.revision) }
-        let isIndexed = visibleWrites.isEmpty && notes.added.count >= WriteIndex.minWrites
-        if isIndexed { notes.addedIndex.update(notes.added) }
-        return TrackedStore(
-            store: store, reads: tracksReads ? state.reads : nil, reader: plugin.mode == .enforce ? plugin.id : nil,
-            pending: tracksReads ? state.pending : nil, ops: request.ops,
-            requestWrites: seesRequest ? rules.requestWrites : nil,
-            ownWrites: visibleWrites.isEmpty ? notes.added : visibleWrites + notes.added,
-            ownIndex: isIndexed ? notes.addedIndex : nil)
+        store.ownWrites = visibleWrites.isEmpty ? notes.added : visibleWrites + notes.added
+        if visibleWrites.isEmpty && notes.added.count >= WriteIndex.minWrites {
+            notes.addedIndex.update(notes.added[...])
+            store.ownIndex = notes.addedIndex
+        }
+        return store
     }
 
     /// Call this after other code has changed the view. The next request then copies its identity again.

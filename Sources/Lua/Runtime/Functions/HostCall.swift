@@ -124,6 +124,23 @@ package struct HostCall {
 
     package func push(_ value: LuaValue) { push(encoded: LuaEncoder.encode(value)) }
 
+    func push(_ pair: PluginKeyValue, withValue: Bool) {
+        let numbers = moonraft_pair(
+            create_revision: pair.createRevision, mod_revision: pair.modRevision, version: pair.version,
+            lease: pair.lease, key_count: UInt32(pair.key.count), value_count: withValue ? UInt32(pair.value.count) : 0,
+            has_value: withValue ? 1 : 0, is_pending: pair.isPending ? 1 : 0)
+        moonraft_vm_return_pair(vm, numbers, pair.key, pair.value)
+    }
+
+    /// Pushes one array of the values that `pushItems` pushes.
+    func pushArray(_ pushItems: () -> Void) {
+        var tag = UInt8(MOONRAFT_ARRAY)
+        moonraft_vm_return_encoded(vm, &tag, 1)
+        pushItems()
+        tag = UInt8(MOONRAFT_END)
+        moonraft_vm_return_encoded(vm, &tag, 1)
+    }
+
     func push(encoded: [UInt8]) {
         encoded.withUnsafeBufferPointer { moonraft_vm_return_encoded(vm, $0.baseAddress, $0.count) }
     }

@@ -19,7 +19,7 @@ extension HostFunction {
             .metricSet, .metricObserve, .metricRemove, .logDebug, .logInfo, .logWarn, .logError:
             .sideEffect
         case .jobReport, .hookSkip, .hookPure, .hookCertificates, .hookRecords, .hookChanges, .hookOldValues,
-            .jsonEncode, .jsonDecode,
+            .hookLeaseRanges, .jsonEncode, .jsonDecode,
             .hookClusterRoles, .hookMistake, .hookCheckPrefix, .hookCheckPattern, .jsonArray,
             .jsonIsArray,
             .jsonGet, .jsonFind, .jsonShape, .jsonSchema, .jsonSet, .regexCompile, .regexTest, .regexMatch,

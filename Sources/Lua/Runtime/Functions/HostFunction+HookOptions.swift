@@ -16,6 +16,13 @@ extension HostFunction {
                 covers many keys.
                 """
             )
+        case .hookLeaseRanges:
+            Definition(
+                "hook", "lease_ranges", [.initialize], [],
+                """
+                Lets `authz` judge the keys of a lease as one range that covers them, which takes the same time for \
+                any number of keys. If the hook rejects the range, it runs again with the keys themselves.
+                """)
         case .hookCertificates:
             Definition(
                 "hook", "certificates", [.initialize], [],

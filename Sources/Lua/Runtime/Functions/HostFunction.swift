@@ -7,7 +7,7 @@ package enum HostFunction: Int32, CaseIterable {
     case ruleValidate, ruleMutate, ruleObserve, declare
     // Only for ``RulePrelude``.
     case ruleRead, ruleEdit
-    case hookSkip, hookPure, hookCertificates, hookRecords, hookChanges, hookOldValues
+    case hookSkip, hookPure, hookLeaseRanges, hookCertificates, hookRecords, hookChanges, hookOldValues
     case hookClusterRoles, hookMistake, hookCheckPrefix, hookCheckPattern
     case jsonEncode, jsonDecode, jsonGet, jsonFind, jsonArray, jsonIsArray, jsonShape, jsonSchema, jsonSet
     case regexCompile, regexTest, regexMatch, compiledTest, compiledMatch, compiledFind, compiledReplace
@@ -55,7 +55,8 @@ extension HostFunction {
             Definition(
                 ":id", "may_write", .tracking, [.init("key", "string")], returns: ["boolean"], needs: .kvRead,
                 "Whether the caller's roles and the `authz` hooks would allow a put of this key.")
-        case .hookSkip, .hookPure, .hookCertificates, .hookRecords, .hookChanges, .hookOldValues: definitionOfHookOption
+        case .hookSkip, .hookPure, .hookLeaseRanges, .hookCertificates, .hookRecords, .hookChanges, .hookOldValues:
+            definitionOfHookOption
         case .hookClusterRoles, .hookMistake, .hookCheckPrefix, .hookCheckPattern: definitionOfCheck
         case .jsonEncode: LibraryDefinitions.jsonEncode
         case .jsonDecode: LibraryDefinitions.jsonDecode

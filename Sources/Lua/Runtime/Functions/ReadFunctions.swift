@@ -7,15 +7,37 @@ enum ReadFunctions {
     static let maxRangeKeys = TrackedStore.maxRangeKeys
     static let maxCount = 100_000
 
+    /// What a read costs the script's budget, apart from the keys that it visits.
+    private static let readInstructions = 50
+
     private typealias Read = (TrackedStore) throws(TrackedStore.Failure) -> Void
 
     static func run(_ function: HostFunction, _ call: HostCall, _ context: VMContext) throws(HostError) {
         guard let store = context.scope.storeView else { throw HostError("the store cannot be read here") }
         context.scope.notes.hasRead = true
+        if function == .kvGet { return try get(call, from: store, context) }
         let read = try prepare(function, call, context)
         try carryOut(call, context) { () throws(TrackedStore.Failure) in
-            try read(
-                context.scope.trackedStore(store, for: context.plugin, seesRequest: context.scope.rules.change != nil))
+            try read(context.scope.trackedStore(store, for: context.plugin, seeing: visibleWrites(function, context)))
+        }
+    }
+
+    private static func visibleWrites(_ function: HostFunction, _ context: VMContext) -> HookScope.VisibleWrites {
+        if function == .opWillRun || function == .opPrevious || function == .opDeleted { return .none }
+        return context.scope.rules.change == nil ? .own : .all
+    }
+
+    /// The most frequent read. It needs neither a closure nor a range.
+    private static func get(_ call: HostCall, from view: any PluginStoreView, _ context: VMContext) throws(HostError) {
+        call.charge(readInstructions)
+        let key = try call.array(0, "key")
+        let options = call.isNil(1) ? nil : try QueryTable(options: call.any(1))
+        let scope = context.scope
+        noteRead(key, [], scope)
+        try carryOut(call, context) { () throws(TrackedStore.Failure) in
+            let store = scope.trackedStore(view, for: context.plugin, seeing: visibleWrites(.kvGet, context))
+            if let options { return push(try options.view(of: store).get(key), call, context) }
+            push(try store.get(key), call, context)
         }
     }
 
@@ -46,9 +68,9 @@ enum ReadFunctions {
         -> Read
     {
         // Reads of ranges look through all writes that the script has added.
-        let seesOwnWrites = function != .opDeleted && function != .opPrevious && function != .kvGet
+        let seesOwnWrites = function != .opDeleted && function != .opPrevious
         if function != .kvRevision && function != .kvAge {
-            call.charge(50 + (seesOwnWrites ? context.scope.notes.added.count / 8 : 0))
+            call.charge(readInstructions + (seesOwnWrites ? context.scope.notes.added.count / 8 : 0))
         }
         switch function {
         case .kvRevision: return { call.push($0.revision) }
@@ -66,15 +88,8 @@ enum ReadFunctions {
             let key = context.scope.request.ops[position].key
             let endsLease = context.scope.request.endsLease
             return { store throws(TrackedStore.Failure) in
-                push(
-                    try store.before(operation: position, in: KeyInterval(key), endsLease: endsLease).get(key), call,
-                    context)
+                push(try store.before(operation: position, key, [], endsLease: endsLease).get(key), call, context)
             }
-        case .kvGet:
-            let key = try call.array(0, "key")
-            let options = try QueryTable(options: call.any(1))
-            noteRead(key, [], context.scope)
-            return { store throws(TrackedStore.Failure) in push(try options.view(of: store).get(key), call, context) }
         case .kvStats:
             let prefix = KeyInterval(prefix: try call.array(0, "prefix"))
             let options = try QueryTable(options: call.any(1))
@@ -104,7 +119,7 @@ enum ReadFunctions {
                 call.charge(count)
                 let isDescending = call.any(2) == .boolean(true)
                 let found = try store.first(query.key, query.end, of: count, by: order, descending: isDescending)
-                if let found { call.push(encoded: encode(found, keysOnly: true, context)) } else { call.pushNil() }
+                if let found { call.push(found, withValue: false) } else { call.pushNil() }
             }
         case .kvCount:
             let query = try QueryTable(call.any(0))
@@ -133,19 +148,18 @@ enum ReadFunctions {
         let position = try call.handle(0, MOONRAFT_HANDLE_OP, "self")
         guard scope.request.ops.indices.contains(position) else { throw HostError("this request has no such op") }
         let op = scope.request.ops[position]
-        let prefix = KeyInterval(prefix: try call.array(1, "prefix"))
-        guard op.kind == .deleteRange, let keys = op.interval.intersection(prefix) else {
-            return { _ in call.push(.array([])) }
+        let prefix = try call.array(1, "prefix")
+        guard op.kind == .deleteRange, let keys = op.interval.intersection(KeyInterval(prefix: prefix)) else {
+            return { _ in call.pushArray {} }
         }
         if op.author == nil, scope.request.hidesEndingKeys { throw scope.refuse(PluginRequest.tooManyEndingKeys) }
         var query = try QueryTable(options: .null)
         query.key = call.isString(2) ? try call.array(2, "key") + [0] : keys.from
         query.end = op.rangeEnd.isEmpty ? [] : keys.rangeEnd
         return { [query] store throws(TrackedStore.Failure) in
-            guard try store.runs(op.path) else { return call.push(.array([])) }
-            try pushPage(
-                query, of: store.before(operation: position, in: keys, endsLease: scope.request.endsLease), call,
-                context)
+            guard try store.runs(op.path) else { return call.pushArray {} }
+            let before = store.before(operation: position, keys.from, query.end, endsLease: scope.request.endsLease)
+            try pushPage(query, of: before, call, context)
         }
     }
 
@@ -154,7 +168,7 @@ enum ReadFunctions {
     }
 
     private static func push(_ pair: PluginKeyValue?, _ call: HostCall, _ context: VMContext) {
-        if let pair { call.push(encoded: encode(pair, keysOnly: false, context)) } else { call.pushNil() }
+        if let pair { call.push(pair, withValue: context.mayRead(pair)) } else { call.pushNil() }
     }
 
     private static func pushPage(_ query: QueryTable, of store: TrackedStore, _ call: HostCall, _ context: VMContext)
@@ -163,19 +177,9 @@ enum ReadFunctions {
         let limit = min(query.limit ?? maxRangeKeys, maxRangeKeys)
         let (keys, more) = try store.range(query.key, query.end, limit: limit, keysOnly: query.keysOnly)
         call.charge(keys.count * 10)
-        let items = keys.prefix(limit).flatMap { encode($0, keysOnly: query.keysOnly, context) }
-        call.push(encoded: [UInt8(MOONRAFT_ARRAY)] + items + [UInt8(MOONRAFT_END)])
+        call.pushArray {
+            for pair in keys.prefix(limit) { call.push(pair, withValue: !query.keysOnly && context.mayRead(pair)) }
+        }
         call.push(more)
-    }
-
-    private static func encode(_ kv: PluginKeyValue, keysOnly: Bool, _ context: VMContext) -> [UInt8] {
-        var pairs: [(String, LuaValue)] = [("key", .string(kv.key))]
-        if !keysOnly && context.mayRead(kv) { pairs.append(("value", .string(kv.value))) }
-        if kv.isPending { return [UInt8(MOONRAFT_PENDING)] + LuaEncoder.encode(.table(pairs)) }
-        pairs.append(("create_revision", .integer(kv.createRevision)))
-        pairs.append(("mod_revision", .integer(kv.modRevision)))
-        pairs.append(("version", .integer(kv.version)))
-        pairs.append(("lease", .integer(kv.lease)))
-        return LuaEncoder.encode(.table(pairs))
     }
 }

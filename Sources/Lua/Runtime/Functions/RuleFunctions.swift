@@ -88,9 +88,7 @@ extension HookScope {
     /// The store without the writes of the request.
     func storeBeforeRequest(for plugin: LoadedPlugin) throws(TrackedStore.Failure) -> TrackedStore {
         guard state.hasReadIndex, let storeView else { throw .needsAppliedState }
-        var store = trackedStore(storeView, for: plugin, seesRequest: false)
-        store.ownWrites = []
-        return store
+        return trackedStore(storeView, for: plugin, seeing: .none)
     }
 
     /// The key of ``change`` before the request. It is read at most once.

@@ -55,10 +55,9 @@ enum WriteFunctions {
     /// 0 for none. Nil if the script must wait until other writes are applied.
     private static func presentLease(of key: [UInt8], _ context: VMContext) -> Int64? {
         guard let view = context.scope.storeView else { return 0 }
-        var store = context.scope.trackedStore(view, for: context.plugin)
+        var store = context.scope.trackedStore(view, for: context.plugin, seeing: .none)
         // A script that rewrites a key has a tracked read of it already.
         store.reader = nil
-        store.ownWrites = []
         guard let pairs = try? store.range(key, [], limit: 1, keysOnly: true).keys, pairs.first?.isPending != true
         else {
             return nil
@@ -85,7 +84,7 @@ enum WriteFunctions {
     /// A rule that keeps a total puts the same key for each change of a request, and only its last put counts.
     private static func earlierPut(replacedBy op: PluginOp, in notes: inout HookNotes) -> Int? {
         guard op.kind == .put else { return nil }
-        notes.addedIndex.update(notes.added)
+        notes.addedIndex.update(notes.added[...])
         let last = notes.addedIndex.positions(of: op.key).last { notes.added[$0].interval.contains(op.key) }
         return last.flatMap { notes.added[$0].kind == .put ? $0 : nil }
     }

@@ -24,10 +24,15 @@ extension HookChain {
 
     /// Nil unless somebody writes below a derived prefix who must not.
     func foreignWriteRejection(_ request: PluginRequest) -> RPCStatus? {
-        for op in request.endsLease ? request.added : request.ops[...] where op.changesKeys {
-            for derivation in set.derivations {
-                for prefix in derivation.prefixes where KeyMatch.touches(op.key, op.rangeEnd, prefix) {
-                    guard let reason = derivation.objection(to: op, below: prefix, scope.storeView) else { continue }
+        let ops = request.endsLease ? request.added : request.ops[...]
+        for derivation in set.derivations {
+            for prefix in derivation.prefixes {
+                lazy var isClaimed = scope.storeView?.unclaimedPrefixes(of: derivation).contains(prefix) != true
+                for i in ops.indices where ops[i].changesKeys && KeyMatch.touches(ops[i].key, ops[i].rangeEnd, prefix) {
+                    guard let reason = derivation.objection(to: ops[i], below: prefix, isClaimed, scope.storeView)
+                    else {
+                        continue
+                    }
                     let text = "the keys below \"\(HookScope.shown(prefix))\" \(reason)"
                     return RPCStatus(.invalidArgument, plugin: derivation.plugin, text)
                 }
@@ -51,8 +56,9 @@ extension HookChain {
 
 extension Derivation {
     /// A claimed prefix belongs to its plugin. Clients keep one that is not claimed for as long as it has keys.
-    fileprivate func objection(to op: PluginOp, below prefix: [UInt8], _ store: (any PluginStoreView)?) -> String? {
-        let isClaimed = store?.unclaimedPrefixes(of: self).contains(prefix) != true
+    fileprivate func objection(
+        to op: PluginOp, below prefix: [UInt8], _ isClaimed: Bool, _ store: (any PluginStoreView)?
+    ) -> String? {
         if op.author?.id == plugin { return isClaimed ? nil : "do not belong to this plugin yet" }
         if sources.allSatisfy(op.deletesAll) || (!isClaimed && store?.hasKeys(below: prefix) == true) { return nil }
         return "are derived, and only this plugin writes them"

@@ -289,6 +289,7 @@ package final class HookChain {
         switch outcome {
         case .allowed: keepPreconditions(of: link, hook)
         case .rejected, .failed:
+            if hook == .authz && state.showsLeaseBounds { return .wait(for: .eachLeaseKey) }
             // That may be due to a write that never takes effect.
             if link.plugin.mode == .enforce, state.reads?.dependsOnPendingWrites == true {
                 return .wait(for: .appliedState)
@@ -383,8 +384,7 @@ package final class HookChain {
         if vm.plugin.manifest.ruleHooks.contains(hook) { return try RuleRun(hook, vm, scope).run() }
         guard let script = scope.script else { return try vm.call(hook, MOONRAFT_HANDLE_REQ, MOONRAFT_HANDLE_ID) }
         scope.scriptResult = nil
-        let data = LuaEncoder.encode(.text(script.function)) + LuaEncoder.encode(script.argument)
-        let result = try vm.call(hook, hook == .procedure ? MOONRAFT_HANDLE_ID : 0, data: data)
+        let result = try vm.call(hook, hook == .procedure ? MOONRAFT_HANDLE_ID : 0, data: script.encodedArguments)
         if case .table(let value) = result { scope.scriptResult = value.bytes }
         return result
     }

@@ -296,6 +296,9 @@ package final class PluginSet: Sendable {
         return !hooks.isDisjoint(with: [.authz, .admitMutate, .admitValidate])
     }
 
+    /// Whether all `authz` hooks have called `hook.lease_ranges`.
+    package var acceptsLeaseRanges: Bool { plugins.allSatisfy { $0.acceptsLeaseRanges || !$0.hooks.contains(.authz) } }
+
     /// Whether a client has the user name of a plugin's timers, for which policies make exceptions.
     package func isMistakenForTimer(_ identity: PluginIdentity) -> Bool {
         identity.source != .timer && identity.user.utf8.starts(with: ScriptCall.userPrefix.utf8)

@@ -4,8 +4,8 @@ import MoonraftKVCodec
 package enum KeyMatch {
     package static func touches(_ key: [UInt8], _ rangeEnd: [UInt8], _ prefix: [UInt8]) -> Bool {
         if key.starts(with: prefix) { return true }
-        if rangeEnd.isEmpty || prefix.lexicographicallyPrecedes(key) { return false }
-        return rangeEnd == [0] || prefix.lexicographicallyPrecedes(rangeEnd)
+        if rangeEnd.isEmpty || prefix.precedes(key) { return false }
+        return rangeEnd == [0] || prefix.precedes(rangeEnd)
     }
 
     /// Whether every key of the range is below the prefix, like `range_within` in CLua.
@@ -14,7 +14,7 @@ package enum KeyMatch {
         if rangeEnd.isEmpty || prefix.isEmpty { return true }
         if rangeEnd == [0] { return prefix.allSatisfy { $0 == 0xFF } }
         let bound = KeyRange.prefixEnd(prefix)
-        return bound == [0] || !bound.lexicographicallyPrecedes(rangeEnd)
+        return bound == [0] || !bound.precedes(rangeEnd)
     }
 
     /// The first of these prefixes that has keys in common with one of the others.

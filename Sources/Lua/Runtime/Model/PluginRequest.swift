@@ -105,6 +105,8 @@ package struct PluginOp: Sendable, Equatable {
 
     package var isWrite: Bool { kind == .put || kind == .deleteRange || kind == .leaseKey }
     var changesKeys: Bool { kind == .put || kind == .deleteRange }
+    /// No other part of a path has an f.
+    var isInFailureBranch: Bool { path.utf8.contains(UInt8(ascii: "f")) }
     var bytes: Int { key.count + rangeEnd.count + value.count }
     package var hasValue: Bool { kind.hasValue(target) }
 

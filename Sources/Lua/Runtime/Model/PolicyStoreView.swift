@@ -32,7 +32,14 @@ package class PolicyStoreView: PluginStoreView {
     }
 
     package func get(_ key: [UInt8]) -> PluginKeyValue? {
-        range(key, [], limit: 1, maxBytes: .max, keysOnly: false).keys.first
+        var pair: PluginKeyValue?
+        noteDamage { () throws(MVCCError) in
+            try store.withSnapshot(reader: reader) { snapshot throws(MVCCError) in
+                guard !snapshot.isSealed, let record = try snapshot.record(of: key, at: pinnedRevision) else { return }
+                pair = (try? KeyValueView(record)).map { PluginKeyValue(key: key, $0) }
+            }
+        }
+        return pair
     }
 
     package func range(
@@ -66,11 +73,7 @@ package class PolicyStoreView: PluginStoreView {
                     more = true
                     return
                 }
-                keys.append(
-                    PluginKeyValue(
-                        key: view.key.array, value: view.value.array,
-                        createRevision: view.createRevision, modRevision: view.modRevision,
-                        version: view.version, lease: view.lease))
+                keys.append(PluginKeyValue(key: view.key.array, view))
             }
         }
         return (keys, more)
@@ -126,13 +129,26 @@ package class PolicyStoreView: PluginStoreView {
                 var query = RangeQuery(key: key, rangeEnd: rangeEnd)
                 query.revision = pinnedRevision
                 adjust(&query)
-                do throws(MVCCError) {
-                    return try store.range(query, reader: reader, into: &writer)
-                } catch {
-                    if case .corruptRecord = error { hasReadDamage = true }
-                    return nil
-                }
+                return noteDamage { () throws(MVCCError) in try store.range(query, reader: reader, into: &writer) }
             }
         }
+    }
+
+    /// Nil if the read fails.
+    @discardableResult private func noteDamage<Result>(_ read: () throws(MVCCError) -> Result) -> Result? {
+        do throws(MVCCError) {
+            return try read()
+        } catch {
+            if case .corruptRecord = error { hasReadDamage = true }
+            return nil
+        }
+    }
+}
+
+extension PluginKeyValue {
+    fileprivate init(key: [UInt8], _ record: KeyValueView) {
+        self.init(
+            key: key, value: record.value.array, createRevision: record.createRevision, modRevision: record.modRevision,
+            version: record.version, lease: record.lease)
     }
 }

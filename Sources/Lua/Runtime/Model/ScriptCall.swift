@@ -1,7 +1,7 @@
 import MoonraftStateMachine
 
 /// A call of a procedure, or one step of a timer or a job.
-package struct ScriptCall: Sendable {
+package final class ScriptCall: Sendable {
     /// A put below this prefix calls a procedure, and permissions on such keys say who may call.
     package static let keyPrefix = Array("moonraft:call/".utf8)
 
@@ -16,14 +16,32 @@ package struct ScriptCall: Sendable {
     package let function: String
     /// Of a procedure: JSON text, or an empty string. Otherwise a table.
     let argument: LuaValue
+    package let name: String
+    /// The request that `authz` and `audit` see. A call has one operation: the put by which an etcd client makes it.
+    package let request: PluginRequest
+
+    private init(_ hook: PluginHook, _ plugin: String, _ function: String, name: String, _ argument: LuaValue) {
+        self.hook = hook
+        self.plugin = plugin
+        self.function = function
+        self.argument = argument
+        self.name = function.isEmpty ? plugin : name
+        var request = PluginRequest(rpc: hook == .timer ? .timer : hook == .job ? .job : .call)
+        request.name = self.name
+        if hook == .procedure {
+            request.ops = [PluginOp(kind: .put, key: Self.keyPrefix + self.name.utf8, value: argument.bytes ?? [])]
+            request.ops[0].previousKV = true
+        }
+        self.request = request
+    }
 
     /// - Parameter name: `BINDING/FUNCTION`.
-    package init(procedure name: String, arguments: [UInt8]) {
-        let parts = name.split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
-        hook = .procedure
-        plugin = parts[0]
-        function = parts.count > 1 ? parts[1] : ""
-        argument = .string(arguments)
+    package convenience init(procedure name: String, arguments: [UInt8]) {
+        let plugin = name.utf8.prefix { $0 != UInt8(ascii: "/") }
+        let function = name.utf8[plugin.endIndex...].dropFirst()
+        self.init(
+            .procedure, String(decoding: plugin, as: UTF8.self), String(decoding: function, as: UTF8.self), name: name,
+            .string(arguments))
     }
 
     /// A step of a timer, or of a job if the state has one.
@@ -31,7 +49,9 @@ package struct ScriptCall: Sendable {
     /// - Parameters:
     ///   - state: after the step, but with the cursor that the previous step has returned.
     ///   - missed: the end of keys that the job must repair.
-    package init(step function: String, of plugin: String, _ state: TimerState, missed: MissedEnds.End? = nil) {
+    package convenience init(
+        step function: String, of plugin: String, _ state: TimerState, missed: MissedEnds.End? = nil
+    ) {
         var run: [(String, LuaValue)] = [
             ("time", .number(Double(state.startedAt) / 1000)), ("step", .integer(Int64(clamping: state.steps))),
         ]
@@ -47,10 +67,7 @@ package struct ScriptCall: Sendable {
             }
             if !job.completedVersion.isEmpty { run.append(("previous_version", .text(job.completedVersion))) }
         }
-        argument = .table(run)
-        hook = state.job == nil ? .timer : .job
-        self.plugin = plugin
-        self.function = function
+        self.init(state.job == nil ? .timer : .job, plugin, function, name: "\(plugin)/\(function)", .table(run))
     }
 
     /// The first step of a timer or a job, for tests and trials.
@@ -65,17 +82,13 @@ package struct ScriptCall: Sendable {
         return state
     }
 
-    package var name: String { function.isEmpty ? plugin : "\(plugin)/\(function)" }
-
-    /// The request that `authz` and `audit` see. A call has one operation: the put by which an etcd client makes it.
-    package var request: PluginRequest {
-        var request = PluginRequest(rpc: hook == .timer ? .timer : hook == .job ? .job : .call)
-        request.name = name
-        if hook == .procedure {
-            request.ops = [PluginOp(kind: .put, key: Self.keyPrefix + name.utf8, value: argument.bytes ?? [])]
-            request.ops[0].previousKV = true
-        }
-        return request
+    /// The name of the function and its argument, for the VM.
+    var encodedArguments: [UInt8] {
+        var encoder = LuaEncoder()
+        encoder.reserveCapacity(128)
+        encoder.add(.text(function))
+        encoder.add(argument)
+        return encoder.bytes
     }
 
     static let userPrefix = "plugin:"

@@ -43,10 +43,10 @@ struct ChangeFinder {
             if ops.count > 1 { places[HashedKey(bytes: key)] = found.count }
             found.append(KeyChange(key: key, position: position, isCovered: isCovered))
         }
-        var branches: [Substring: Bool] = [:]
+        let hasCompares = ops.contains { $0.kind == .compare }
         var room = Self.maxDeletedKeys
         for (position, op) in ops.enumerated() where op.changesKeys && intervals.contains(where: op.touches) {
-            guard try runs(op.path, known: &branches) else { continue }
+            guard try runs(op, hasCompares: hasCompares) else { continue }
             if op.rangeEnd.isEmpty {
                 note(op.key, position, isCovered: request.endsLease && op.author == nil)
                 continue
@@ -77,12 +77,8 @@ struct ChangeFinder {
         isFinal && earlier.author == nil && (earlier.kind == .put || later.kind == .put)
     }
 
-    private func runs(_ path: String, known branches: inout [Substring: Bool]) throws(TrackedStore.Failure) -> Bool {
-        guard let end = path.lastIndex(of: ".") else { return true }
-        if let known = branches[path[..<end]] { return known }
-        let hasCompares = request.ops.contains { $0.kind == .compare }
-        let result = hasCompares ? try store().runs(path) : !path.split(separator: ".").contains("failure")
-        branches[path[..<end]] = result
-        return result
+    /// - Parameter hasCompares: if not, the answer needs no read index.
+    private func runs(_ op: PluginOp, hasCompares: Bool) throws(TrackedStore.Failure) -> Bool {
+        hasCompares && !op.path.isEmpty ? try store().runs(op.path) : !op.isInFailureBranch
     }
 }

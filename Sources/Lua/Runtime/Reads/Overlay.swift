@@ -12,7 +12,7 @@ struct Overlay {
 
     /// No two of these overlap.
     var deletedRanges: [KeyInterval] {
-        deleted.filter { !$0.isEmpty }.sorted { $0.from.lexicographicallyPrecedes($1.from) }.reduce(into: []) {
+        deleted.filter { !$0.isEmpty }.sorted { $0.from.precedes($1.from) }.reduce(into: []) {
             ranges, next in
             guard let last = ranges.last, last.overlaps(next) else { return ranges.append(next) }
             ranges[ranges.count - 1] = last.joined(with: next)
@@ -58,8 +58,8 @@ struct Overlay {
             guard let last = page.keys.last else { break }
             next = last.key + [0]
         }
-        found += pairs.values.compactMap(\.self).filter { pair in next.map(pair.key.lexicographicallyPrecedes) ?? true }
-        found.sort { $0.key.lexicographicallyPrecedes($1.key) }
+        found += pairs.values.compactMap(\.self).filter { pair in next.map(pair.key.precedes) ?? true }
+        found.sort { $0.key.precedes($1.key) }
         return (Array(found.prefix(limit)), next != nil || found.count > limit)
     }
 }

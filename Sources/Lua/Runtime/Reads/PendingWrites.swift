@@ -20,7 +20,8 @@ package final class PendingWrites {
 
     /// The writes of one request.
     package final class Ticket {
-        fileprivate var keys: [HashedKey: Change] = [:]
+        /// In their order.
+        fileprivate var writes: [(key: HashedKey, change: Change)] = []
         /// Ranges that it deletes.
         fileprivate var ranges: [KeyInterval] = []
         fileprivate var dependencies: Set<UInt64> = []
@@ -31,8 +32,8 @@ package final class PendingWrites {
 
     /// In the order of admission.
     private var tickets: [Ticket] = []
-    /// The last ticket that writes each key.
-    private var newest: [HashedKey: Ticket] = [:]
+    /// The last write of each key, and the number of its ticket.
+    private var newest: [HashedKey: (change: Change, ticket: UInt64)] = [:]
     private var rangeDeletes: [Ticket] = []
     private var lastNumber: UInt64 = 0
 
@@ -43,15 +44,16 @@ package final class PendingWrites {
         lastNumber += 1
         let ticket = Ticket(number: lastNumber)
         guard newest.count + ops.count <= Self.maxKeys else { return ticket }
+        ticket.writes.reserveCapacity(ops.count)
         ticket.dependencies = reads.dependencies
         let hasCompares = ops.contains { $0.kind == .compare }
         for op in ops where op.kind == .put || op.kind == .deleteRange {
             if !op.rangeEnd.isEmpty {
                 ticket.ranges.append(KeyInterval(op.key, op.rangeEnd))
             } else if (hasCompares && !op.path.isEmpty) || op.ignoreValue || op.value.count > Self.maxValueBytes {
-                ticket.keys[HashedKey(bytes: op.key)] = .unknown
-            } else if !op.path.split(separator: ".").contains("failure") {
-                ticket.keys[HashedKey(bytes: op.key)] = op.kind == .put ? .put(op.value) : .delete
+                ticket.writes.append((HashedKey(bytes: op.key), .unknown))
+            } else if !op.isInFailureBranch {
+                ticket.writes.append((HashedKey(bytes: op.key), op.kind == .put ? .put(op.value) : .delete))
             }
         }
         tickets.append(ticket)
@@ -60,7 +62,7 @@ package final class PendingWrites {
     }
 
     private func index(_ ticket: Ticket) {
-        for key in ticket.keys.keys { newest[key] = ticket }
+        for (key, change) in ticket.writes { newest[key] = (change, ticket.number) }
         if !ticket.ranges.isEmpty { rangeDeletes.append(ticket) }
     }
 
@@ -70,7 +72,12 @@ package final class PendingWrites {
         guard let position = tickets.firstIndex(where: { $0 === ticket }) else { return }
         if isApplied {
             tickets.remove(at: position)
-            for key in ticket.keys.keys where newest[key] === ticket { newest[key] = nil }
+            for (key, _) in ticket.writes {
+                guard let place = newest.index(forKey: key), newest.values[place].ticket == ticket.number else {
+                    continue
+                }
+                newest.remove(at: place)
+            }
             rangeDeletes.removeAll { $0 === ticket }
             return
         }
@@ -84,6 +91,9 @@ package final class PendingWrites {
         tickets.forEach(index)
     }
 
+    /// False if no pending write changes the key.
+    func mayChange(_ key: [UInt8]) -> Bool { !rangeDeletes.isEmpty || newest[HashedKey(bytes: key)] != nil }
+
     /// Whether a pending write may change a key of the interval.
     package func touches(_ interval: KeyInterval) -> Bool {
         changes(in: interval).map { !$0.isEmpty } ?? true
@@ -96,8 +106,6 @@ package final class PendingWrites {
         let keys =
             interval == KeyInterval(interval.from)
             ? [HashedKey(bytes: interval.from)] : newest.keys.filter { interval.contains($0.bytes) }
-        return keys.compactMap { key in
-            newest[key].flatMap { ticket in ticket.keys[key].map { (key.bytes, $0, ticket.number) } }
-        }
+        return keys.compactMap { key in newest[key].map { (key.bytes, $0.change, $0.ticket) } }
     }
 }

@@ -1,14 +1,17 @@
 import MoonraftKVCodec
 import MoonraftStateMachine
+import OrderedCollections
 
 /// What the scripts of one request have read. Its entry carries the reads, and each member checks them at apply.
 package final class ReadSet {
     /// All reads use this revision, so scripts see one state of the store. A rejection is then as valid as a write.
     package let revision: Int64
-    package private(set) var reads: [TrackedRead] = []
+    package var reads: [TrackedRead] { distinct.reads.elements }
     /// The id of the plugin that made each read.
-    package private(set) var plugins: [String] = []
-    private var known: Set<TrackedRead> = []
+    package var plugins: [String] { distinct.plugins }
+    private var known: (reads: OrderedSet<TrackedRead>, plugins: [String]) = ([], [])
+    /// These may repeat each other. A script that writes nothing never needs to know.
+    private var recent: [(read: TrackedRead, plugin: String)] = []
     /// The tickets of the pending writes that scripts have seen.
     var dependencies: Set<UInt64> = []
 
@@ -38,13 +41,7 @@ package final class ReadSet {
     }
 
     private func isEnding(_ key: [UInt8]) -> Bool {
-        var rest = endingKeys[...]
-        while !rest.isEmpty {
-            let middle = rest.startIndex + rest.count / 2
-            if rest[middle] == key { return true }
-            rest = key.lexicographicallyPrecedes(rest[middle]) ? rest[..<middle] : rest[(middle + 1)...]
-        }
-        return false
+        endingKeys[endingKeys.partitionPoint { $0.precedes(key) }...].first == key
     }
 
     /// Whether a script has seen a write that may still fail.
@@ -53,13 +50,19 @@ package final class ReadSet {
     /// - Returns: false if there are too many reads.
     func add(_ read: TrackedRead, by plugin: String) -> Bool {
         if case .unchanged(keys: 1, _) = read.expectation, read.rangeEnd.isEmpty, isEnding(read.key) { return true }
-        guard known.insert(read).inserted else { return true }
-        guard reads.count < PluginWriteSet.maxReads + extraLimit else {
-            known.remove(read)
-            return false
-        }
-        reads.append(read)
-        plugins.append(plugin)
-        return true
+        recent.append((read, plugin))
+        let limit = PluginWriteSet.maxReads + extraLimit
+        if known.reads.count + recent.count <= limit || distinct.reads.count <= limit { return true }
+        known.reads.removeLast()
+        known.plugins.removeLast()
+        return false
+    }
+
+    private var distinct: (reads: OrderedSet<TrackedRead>, plugins: [String]) {
+        if recent.isEmpty { return known }
+        if known.reads.isEmpty { known.reads.reserveCapacity(recent.count) }
+        for (read, plugin) in recent where known.reads.append(read).inserted { known.plugins.append(plugin) }
+        recent.removeAll(keepingCapacity: true)
+        return known
     }
 }

@@ -19,21 +19,14 @@ final class RequestWrites {
     init(_ ops: [PluginOp]) {
         self.ops = ops
         let writes = ops.indices.filter { ops[$0].changesKeys }
-        singles = writes.filter { ops[$0].rangeEnd.isEmpty }.sorted {
-            ops[$0].key.lexicographicallyPrecedes(ops[$1].key)
-        }
+        singles = writes.filter { ops[$0].rangeEnd.isEmpty }.sorted { ops[$0].key.precedes(ops[$1].key) }
         ranges = writes.filter { !ops[$0].rangeEnd.isEmpty }
     }
 
     /// Those that touch an interval, in the order of the request. They include the branches that do not run.
     func writes(in interval: KeyInterval) -> [PluginOp] {
-        var rest = singles[...]
-        while !rest.isEmpty {
-            let middle = rest.startIndex + rest.count / 2
-            let isBefore = ops[rest[middle]].key.lexicographicallyPrecedes(interval.from)
-            rest = isBefore ? rest[(middle + 1)...] : rest[..<middle]
-        }
-        let inside = singles[rest.startIndex...].prefix { interval.contains(ops[$0].key) }
+        let start = singles.partitionPoint { ops[$0].key.precedes(interval.from) }
+        let inside = singles[start...].prefix { interval.contains(ops[$0].key) }
         return (inside + ranges.filter { ops[$0].touches(interval) }).sorted().map { ops[$0] }
     }
 

@@ -30,12 +30,15 @@ struct TrackedStore {
     var pending: PendingWrites?
     /// The operations of the request.
     let ops: [PluginOp]
+    let operations: OperationIndex
     /// For a rule: the writes of the request, which lie below ``ownWrites``.
     var requestWrites: RequestWrites?
     /// The writes of this request that the script sees, in their order.
-    var ownWrites: [PluginOp] { didSet { ownIndex = nil } }
+    var ownWrites: [PluginOp] = [] { didSet { ownIndex = nil } }
     /// Nil if there are few of them.
     var ownIndex: WriteIndex?
+    /// False if its compares could have another result than those of the hook's other reads, or would not be tracked.
+    var sharesBranches = true
 
     var revision: Int64 { reads?.revision ?? store.revision }
 
@@ -44,6 +47,7 @@ struct TrackedStore {
         var store = self
         store.reader = nil
         store.pending = nil
+        store.sharesBranches = false
         return store
     }
 
@@ -56,20 +60,29 @@ struct TrackedStore {
         return store
     }
 
-    /// The store as the operation at this position finds it, in the keys of an interval.
-    func before(operation position: Int, in interval: KeyInterval, endsLease: Bool) -> TrackedStore {
-        var store = self
+    /// The store as the operation at this position finds it, in a key or a range.
+    func before(operation position: Int, _ key: [UInt8], _ end: [UInt8], endsLease: Bool) -> TrackedStore {
         // The keys of a lease differ from each other.
-        let earlier = endsLease && ops[position].author == nil ? [] : ops[..<position]
-        store.ownWrites = earlier.filter { ($0.kind == .put || $0.kind == .deleteRange) && $0.touches(interval) }
+        if endsLease && ops[position].author == nil { return self }
+        var store = self
+        store.ownWrites = operations.writes(to: key, end, in: ops[..<position])
         return store
     }
 
     // MARK: Pairs
 
     func get(_ key: [UInt8]) throws(Failure) -> PluginKeyValue? {
-        if reads == nil && ownWrites.isEmpty && requestWrites == nil && pastRevision == nil { return store.get(key) }
-        return try range(key, [], limit: 1, keysOnly: false, maxBytes: .max).keys.first
+        if !ownWrites.isEmpty || requestWrites != nil,
+            let write = try writes(in: KeyInterval(key), isOneKey: true).last
+        {
+            return write.kind == .put ? try pair(after: write) : nil
+        }
+        if pending?.mayChange(key) == true {
+            return try before(key, [], limit: 1, keysOnly: false, maxBytes: .max).keys.first
+        }
+        let pair = try pinned { store.get(key) }
+        try track(key, [], .unchanged(keys: pair == nil ? 0 : 1, since: revision))
+        return pair
     }
 
     func range(_ key: [UInt8], _ end: [UInt8], limit: Int, keysOnly: Bool, maxBytes: Int = maxRangeBytes)
@@ -97,9 +110,7 @@ struct TrackedStore {
 
     private func overlay(of interval: KeyInterval, isOneKey: Bool) throws(Failure) -> Overlay {
         var overlay = Overlay()
-        var writes: [PluginOp] = []
-        for op in requestWrites?.writes(in: interval) ?? [] where try runs(op.path) { writes.append(op) }
-        for op in try writes + ownWrites(in: interval, isOneKey: isOneKey) {
+        for op in try writes(in: interval, isOneKey: isOneKey) {
             if op.kind == .put {
                 overlay.put(try pair(after: op))
             } else {
@@ -107,6 +118,13 @@ struct TrackedStore {
             }
         }
         return overlay
+    }
+
+    /// The writes of the request that the script sees in an interval, in their order.
+    private func writes(in interval: KeyInterval, isOneKey: Bool) throws(Failure) -> [PluginOp] {
+        var writes: [PluginOp] = []
+        for op in requestWrites?.writes(in: interval) ?? [] where try runs(op.path) { writes.append(op) }
+        return try writes + ownWrites(in: interval, isOneKey: isOneKey)
     }
 
     /// The own writes that run and touch an interval. For one key, only the last one counts.
@@ -245,18 +263,19 @@ struct TrackedStore {
 
     /// Whether the operation with this path runs. The compares on its way become reads of the script.
     func runs(_ path: String) throws(Failure) -> Bool {
-        var start = ""
-        for part in path.split(separator: ".") {
-            if part == "success" || part == "failure" {
-                var succeeds = true
-                for op in ops where succeeds && op.kind == .compare && op.path.hasPrefix(start + "compare.") {
-                    succeeds = try holds(op)
-                }
-                if succeeds != (part == "success") { return false }
+        guard let branch = OperationIndex.parent(of: path) else { return true }
+        if sharesBranches, let known = operations.branches[branch] { return known }
+        let transaction = OperationIndex.parent(of: branch) ?? ""
+        var result = try runs(transaction)
+        if result, !branch.hasSuffix("compare") {
+            var succeeds = true
+            for compare in operations.compares(of: transaction, in: ops) where succeeds {
+                succeeds = try holds(compare)
             }
-            start += part + "."
+            result = succeeds == branch.hasSuffix("success")
         }
-        return true
+        if sharesBranches { operations.branches[branch] = result }
+        return result
     }
 
     private func holds(_ compare: PluginOp) throws(Failure) -> Bool {

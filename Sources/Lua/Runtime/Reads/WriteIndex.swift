@@ -11,7 +11,8 @@ struct WriteIndex {
     private(set) var count = 0
 
     /// Adds the writes that are new in the list.
-    mutating func update(_ writes: [PluginOp]) {
+    mutating func update(_ writes: ArraySlice<PluginOp>) {
+        guard writes.count > count else { return }
         for position in count..<writes.count {
             if writes[position].rangeEnd.isEmpty {
                 byKey[HashedKey(bytes: writes[position].key), default: []].append(position)

@@ -31,6 +31,8 @@ package class EvaluatingStore: PolicyStoreView {
         }
     }
 
+    package override func get(_ key: [UInt8]) -> PluginKeyValue? { assumed[key] ?? super.get(key) }
+
     package override func range(_ key: [UInt8], _ rangeEnd: [UInt8], limit: Int, maxBytes: Int, keysOnly: Bool)
         -> (keys: [PluginKeyValue], more: Bool)
     {

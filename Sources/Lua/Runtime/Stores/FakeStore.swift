@@ -72,7 +72,7 @@ package final class FakeStore: EvaluatingStore {
 
     /// Nil if the lease does not exist.
     package func keys(ofLease id: Int64, for user: String = "") -> LeaseKeys? {
-        machine.leaseKeys(id, for: user, atMost: .max)
+        machine.leaseKeys(id, for: user, .keys(atMost: .max))
     }
 
     /// The leases whose time is up, in the order of their ends.

@@ -73,10 +73,18 @@ enum {
     MOONRAFT_HANDLE = 9,
     // JSON null.
     MOONRAFT_NULL = 10,
-    // Followed by a map with some fields of a pair whose write is not applied yet. If the script needs another field,
-    // its call ends with MOONRAFT_STOPPED. Only from Swift to Lua.
-    MOONRAFT_PENDING = 11,
+    // Followed by a moonraft_pair, its key and its value. Only from Swift to Lua.
+    MOONRAFT_PAIR = 11,
 };
+
+// A stored key with its value.
+typedef struct {
+    int64_t create_revision, mod_revision, version, lease;
+    uint32_t key_count, value_count;
+    uint8_t has_value;
+    // Its write is not applied yet, so it has no numbers. If the script needs one, its call ends with MOONRAFT_STOPPED.
+    uint8_t is_pending;
+} moonraft_pair;
 
 // Kinds of handles: opaque objects that a script can hold and only the host can read.
 enum {
@@ -276,6 +284,7 @@ void moonraft_vm_return_boolean(moonraft_vm *vm, int32_t value);
 void moonraft_vm_return_integer(moonraft_vm *vm, int64_t value);
 void moonraft_vm_return_number(moonraft_vm *vm, double value);
 void moonraft_vm_return_string(moonraft_vm *vm, const uint8_t *bytes, size_t count);
+void moonraft_vm_return_pair(moonraft_vm *vm, moonraft_pair pair, const uint8_t *key, const uint8_t *value);
 // Appends encoded values as they are.
 void moonraft_vm_return_encoded(moonraft_vm *vm, const uint8_t *bytes, size_t count);
 void moonraft_vm_set_error(moonraft_vm *vm, const uint8_t *bytes, size_t count);

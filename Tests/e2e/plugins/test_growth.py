@@ -1,0 +1,125 @@
+"""The cost of a request follows from the request, and not from what else its lease, its transaction or its role has.
+
+Method: the CPU time of a member for the same number of steps, in a small and in a large setting. Each is the least of three
+rounds, and the limits are far from what quadratic work would need.
+"""
+
+import time
+
+import pytest
+from harness import ROOT, Server, compare, eventually, failure, put_op
+from plugin_files import Plugins
+
+pytestmark = [pytest.mark.moonraft, pytest.mark.release_speed, pytest.mark.timeout(180)]
+
+
+def bound(name, text):
+    return f'[[plugin]]\nname = "{name}"\npath = "{ROOT}/plugins/{name}"\n{text}\n'
+
+
+VALIDATION = bound("key-validation", 'config.rules = [{ prefix = "/a/", max_key_bytes = 128 }]')
+AUTH = bound("auth", """config.open_calls = ["status", "lease_grant"]
+config.tokens = [{ user = "ann", secret = "the token of the user ann" }, { user = "bob", secret = "the token of the user bob" }]
+config.rules = [
+  { prefix = "/a/", access = "readwrite", users = ["ann", "bob"] },
+  { prefix = "/b/", access = "readwrite", users = ["bob"] },
+  { prefix = "/c/", access = "readwrite", users = ["ann"] },
+  { prefix = "/a/m", access = "deny", users = ["ann"] },
+  { prefix = "/health", access = "read" },
+]""")
+INDEX = bound("index", 'config = { source = "/a/", prefix = "/by/", by = "f" }')
+
+
+@pytest.fixture
+def start(tmp_path, binary):
+    started = []
+
+    def start_member(bindings, *flags):
+        started.append(Server(tmp_path, flags=flags, config=Plugins(tmp_path).bind(bindings)).start())
+        return started[0]
+
+    yield start_member
+    started[0].stop()
+
+
+def as_user(member, name):
+    return member.client(metadata=[("token", f"the token of the user {name}")])
+
+
+def cpu_seconds(member, work):
+    def once():
+        clock = ~member.process.pid << 3 | 2
+        before = time.clock_gettime(clock)
+        work()
+        return time.clock_gettime(clock) - before
+    return min(once() for _ in range(3))
+
+
+def call_all(client, method, requests):
+    for first in range(0, len(requests), 50):
+        for call in [client.future(method, 60, **fields) for fields in requests[first:first + 50]]:
+            call.result()
+
+
+@pytest.mark.parametrize("bindings", [VALIDATION, AUTH], ids=["key-validation", "auth"])
+def test_a_put_does_not_pay_for_the_other_keys_of_its_lease(start, bindings):
+    member = start(bindings)
+    client = as_user(member, "ann") if bindings == AUTH else member.client()
+
+    def cost(keys):
+        lease = client.grant(600).ID
+        puts = [{"key": b"/a/%d/%d" % (keys, number), "lease": lease} for number in range(keys)]
+        call_all(client, "KV.Put", puts)
+        return cpu_seconds(member, lambda: call_all(client, "KV.Put", (puts * 100)[:1000]))
+
+    few = cost(10)
+    assert max(cost(1000), cost(20_000)) < 3 * few
+
+
+def test_the_range_of_a_lease_decides_only_if_it_is_allowed(start):
+    member = start(AUTH)
+    ann, bob = as_user(member, "ann"), as_user(member, "bob")
+    lease = ann.grant(600).ID
+    # Her keys lie on both sides of those that she must not write.
+    for key in (b"/a/1", b"/a/2", b"/a/z", b"/c/1", b"/c/2"):
+        ann.put(key, lease=lease)
+    assert failure(bob.put, b"/a/3", lease=lease)[0] == "PERMISSION_DENIED"
+    ann.delete(b"/c/", b"/c0")
+    for key in (b"/a/m", b"/b/1"):
+        bob.put(key, lease=lease)
+        assert failure(ann.put, b"/a/3", lease=lease)[0] == "PERMISSION_DENIED"
+        bob.delete(key)
+        ann.put(b"/a/3", lease=lease)
+
+
+def test_an_indexed_transaction_is_linear_in_its_operations(start):
+    member = start(INDEX, "--max-txn-ops", "1000")
+    client = member.client()
+    eventually(lambda: client.put(b"/a/first", b'{"f": 1}') and client.prefix(b"/by/").count)
+
+    def cost(size):
+        keys = [b"/a/%d" % number for number in range(3200)]
+        parts = [keys[first:first + size] for first in range(0, len(keys), size)]
+        return cpu_seconds(member, lambda: [
+            client.txn([compare(key, "LEASE", "EQUAL", 0) for key in part], [put_op(key, b'{"f": 1}') for key in part])
+            for part in parts])
+
+    assert cost(800) < 3 * cost(40)
+    assert client.prefix(b"/by/1/", count_only=True).count > 3200
+
+
+def test_a_permission_costs_about_the_same_in_a_large_role(start):
+    member = start("")
+    client = member.client()
+    client.call("Auth.RoleAdd", name="role")
+    client.call("Auth.UserAdd", name="user", options={"no_password": True})
+    client.call("Auth.UserGrantRole", user="user", role="role")
+    numbers = iter(range(10**6))
+
+    def grant(count):
+        call_all(client, "Auth.RoleGrantPermission", [{"name": "role", "perm": {"key": b"/%d" % next(numbers)}} for _ in range(count)])
+
+    small = cpu_seconds(member, lambda: grant(200))
+    grant(4000)
+    assert cpu_seconds(member, lambda: grant(200)) < 6 * small
+    assert len(client.call("Auth.RoleGet", role="role").perm) == 5200
