@@ -13,19 +13,19 @@ function M.init(configuration)
 end
 
 local function deletes_whole_source(op)
-  if op.kind ~= "delete_range" or not op.range_end or op.key > conf.source then return false end
+  if not op.range_end or op.key > conf.source then return false end
   return (op.range_end == "\0" or op.range_end >= steps.range_end(conf.source)) and op:will_run()
 end
 
 function M.admit_mutate(req)
   local change, clear, finish = keeper.follow(conf)
   for _, op in req:ops() do
-    if deletes_whole_source(op) then
+    local kind = op.kind
+    if kind == "delete_range" and deletes_whole_source(op) then
       clear()
-    else
+    elseif kind == "delete_range" then
       for pair in op:deleted(conf.source) do change(pair, nil) end
-    end
-    if op.kind == "put" and op:within(conf.source) and not op.ignore_value and op:will_run() then
+    elseif kind == "put" and op:within(conf.source) and not op.ignore_value and op:will_run() then
       local problem = change(op:previous(), op)
       if problem then return false, problem end
     end

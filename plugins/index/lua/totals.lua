@@ -50,14 +50,14 @@ end
 -- Removes the old totals, and then counts. A small source needs one step, so its readers never see a partial total.
 function M.build(conf, cursor)
   if not steps.within(cursor, conf.source) then
-    cursor = steps.next(conf.prefix, cursor, function(total) kv.delete(total.key) end)
+    cursor = steps.next(conf.prefix, cursor, true, function(total) kv.delete(total.key) end)
     if cursor then
       kv.put(position_key(conf), conf.source)
       return cursor
     end
   end
   local differences = {}
-  cursor = steps.next(conf.source, cursor, function(pair)
+  cursor = steps.next(conf.source, cursor, true, function(pair)
     local problem = count(conf, differences, pair, 1)
     if problem then job.report(pair.key, problem) end
   end)

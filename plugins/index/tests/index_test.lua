@@ -75,6 +75,17 @@ test("a build removes wrong entries and reports duplicates, which keep their val
   t.denied(put(p, "4", { f = "a" }), "failed_precondition")
 end)
 
+test("a rebuild takes longer steps where nothing differs", function(t)
+  local stored = {}
+  for n = 1, 1000 do stored["/s/" .. n] = '{"f": "a"}' end
+  local p = index(t, { by = "f" }, { kv = stored })
+  t.equal(p:job("build").steps >= 10, true)
+  p:kv_delete("/d/a/700")
+  p:kv_put("/d/b/300", "/s/300")
+  t.equal(p:job("build").steps <= 6, true)
+  t.equal({ p:kv_get("/d/a/700"), (p:kv_get("/d/b/300")) }, { "/s/700" })
+end)
+
 test("a sum follows its group, and has no key at 0", function(t)
   local p = index(t, { kind = "sum", by = "team", sum = "cores" })
   t.allowed(put(p, "1", { team = "a", cores = 2 }))
