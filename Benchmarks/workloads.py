@@ -7,6 +7,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import scripted
+from features import features
 from calls import field
 from client import Client, pb, prefix, put, transaction
 
@@ -194,4 +195,4 @@ def catch_up(make, meter):
             cluster.wait(away)
 
 
-GROUPS = {group.__name__: group for group in (large_store, large_values, small_calls, policies, churn, catch_up)}
+GROUPS = {group.__name__: group for group in (large_store, large_values, small_calls, policies, features, churn, catch_up)}

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Measures bin/moonraft beside another server (Benchmarks/README.md). Arguments go to Benchmarks/ratios.py.
-# Without arguments, sites.py, control_plane.py and provider_cost.py run too.
+# Without arguments, script_peers.py, sites.py, control_plane.py and provider_cost.py run too.
 #
 #   AGAINST  the other server: an etcd, or an earlier Moonraft (default: the newest etcd that Debian has)
 set -euo pipefail
@@ -15,6 +15,8 @@ export PYTHONDONTWRITEBYTECODE=1
 "$python" Benchmarks/ratios.py "$against" bin/moonraft --chart dist/ratios.svg "$@"
 [ $# -eq 0 ] || exit 0
 
+scripts/install-deps.sh redis-server lua5.4 lua-cjson
+"$python" Benchmarks/script_peers.py bin/moonraft
 "$python" Benchmarks/sites.py "$against" bin/moonraft
 
 scripts/install-deps.sh golang-go golang-etcd-server-dev
