@@ -84,18 +84,34 @@ struct PluginSetFiles {
         return lines
     }
 
+    /// The search takes the square of the lines that differ, so it leaves out those that only one text has.
+    private static func changedLines(_ old: [Substring], _ new: [Substring]) -> (removed: Set<Int>, inserted: Set<Int>)
+    {
+        // As bytes, because Swift's strings compare by Unicode canonical equivalence.
+        func isSame(_ pair: (Substring, Substring)) -> Bool { pair.0.utf8.elementsEqual(pair.1.utf8) }
+        let start = zip(old, new).prefix(while: isSame).count
+        let end = zip(old[start...].reversed(), new[start...].reversed()).prefix(while: isSame).count
+        let oldLines = (start..<old.count - end).map { (place: $0, bytes: Array(old[$0].utf8)) }
+        let newLines = (start..<new.count - end).map { (place: $0, bytes: Array(new[$0].utf8)) }
+        let common = Set(oldLines.map(\.bytes)).intersection(newLines.map(\.bytes))
+        let oldCommon = oldLines.filter { common.contains($0.bytes) }
+        let newCommon = newLines.filter { common.contains($0.bytes) }
+        var removed = Set(oldLines.map(\.place)).subtracting(oldCommon.map(\.place))
+        var inserted = Set(newLines.map(\.place)).subtracting(newCommon.map(\.place))
+        for change in newCommon.difference(from: oldCommon, by: { $0.bytes == $1.bytes }) {
+            switch change {
+            case .remove(_, let line, _): removed.insert(line.place)
+            case .insert(_, let line, _): inserted.insert(line.place)
+            }
+        }
+        return (removed, inserted)
+    }
+
     /// The unchanged lines around each change.
     private static let context = 3
 
     static func hunks(_ old: [Substring], _ new: [Substring]) -> [String] {
-        var removed: Set<Int> = []
-        var inserted: Set<Int> = []
-        for change in new.difference(from: old, by: { $0.utf8.elementsEqual($1.utf8) }) {
-            switch change {
-            case .remove(let offset, _, _): removed.insert(offset)
-            case .insert(let offset, _, _): inserted.insert(offset)
-            }
-        }
+        let (removed, inserted) = changedLines(old, new)
         // All lines of both texts in order, with the line numbers before each.
         var steps: [(mark: Character, text: Substring, old: Int, new: Int)] = []
         var i = 0
