@@ -57,6 +57,21 @@ def test_a_diff_shows_every_change_at_once(member, old, new):
     assert {line[4] for line in lines} == {"-", "+"}
 
 
+def test_a_diff_keeps_the_lines_between_new_and_moved_ones(member):
+    member.root.put(b"/moved", b"old\na\nb\r\nc\nd\ne")
+    member.root.put(b"/moved", b"b\r\nnew\nc\na\nd\ne")
+    lines = ctl(member, "history", "/moved", "--diff", "--limit=1", user="root").stdout.splitlines()[3:]
+    assert [line[4:6] for line in lines] == ["-o", "-a", " b", "+n", " c", "+a", " d", " e"]
+
+
+def test_each_of_many_changes_has_its_own_values(member):
+    for number in range(100):
+        member.root.put(b"/many/%d" % (number % 2), b"%d" % number)
+    versions = history(member, "/many/", "--prefix", "--diff", "--limit=100", user="root")
+    assert [(each.get("previous_value"), each["value"]) for each in reversed(versions)] \
+        == [(str(number - 2) if number >= 2 else None, str(number)) for number in range(100)]
+
+
 def test_only_administrators_and_the_named_roles_see_authors(member):
     ctl(member, "put", "/seen", "1", user="ann")
     assert [history(member, "/seen", user=user)[0]["user"] for user in ("root", "auditor", "ann")] == ["ann", "ann", ""]

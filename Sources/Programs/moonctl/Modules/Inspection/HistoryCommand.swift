@@ -119,22 +119,32 @@ struct HistoryCommand: ClientCommand {
     /// These are ordinary reads, so permissions and plugins apply to the values.
     private func addValues(to response: inout Moonraftpb_HistoryResponse, _ session: Session) async throws(CommandError)
     {
-        func pair(_ key: Data, at revision: Int64) async throws(CommandError) -> Mvccpb_KeyValue? {
-            let request = Etcdserverpb_RangeRequest.with {
-                $0.key = key
-                $0.revision = revision
+        let compacted = response.compactRevision
+        let values: [(position: Int, new: Data?, old: Data?)]
+        do {
+            values = try await response.versions.enumerated().concurrentMap { position, version in
+                let new = try await Self.value(of: version.key, at: max(version.revision, compacted), session)
+                guard !version.created, version.revision > compacted else { return (position, new, nil) }
+                return (
+                    position, new, try await Self.value(of: version.key, at: version.revision - 1, session) ?? Data()
+                )
             }
-            let found: Etcdserverpb_RangeResponse = try await session.call(.range, request)
-            return found.kvs.first
+        } catch {
+            throw CommandError(error)
         }
-        for (position, version) in response.versions.enumerated() {
-            let new = try await pair(version.key, at: max(version.revision, response.compactRevision))
-            if let new { response.versions[position].value = new.value }
-            if !version.created, version.revision > response.compactRevision {
-                let old = try await pair(version.key, at: version.revision - 1)
-                response.versions[position].previousValue = old?.value ?? Data()
-            }
+        for (position, new, old) in values {
+            if let new { response.versions[position].value = new }
+            if let old { response.versions[position].previousValue = old }
         }
+    }
+
+    private static func value(of key: Data, at revision: Int64, _ session: Session) async throws -> Data? {
+        let request = Etcdserverpb_RangeRequest.with {
+            $0.key = key
+            $0.revision = revision
+        }
+        let found: Etcdserverpb_RangeResponse = try await session.call(.range, request)
+        return found.kvs.first?.value
     }
 
     /// Up to its compaction, the cluster has only the last version of each key.
