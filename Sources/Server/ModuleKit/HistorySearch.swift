@@ -6,8 +6,9 @@ import MoonraftStateMachine
 
 /// Answers a history request from a store: that of a running member, or one that is rebuilt from backups.
 package struct HistorySearch: Sendable {
-    /// One call reads this many records at most, however few of them its filters select.
-    private static let maxExamined = 20_000
+    private static let minExamined = 20_000
+    /// Reading a record takes about as long as walking past this many keys of the index.
+    private static let keysPerExamined = 16
     private static let maxVersions = 1_000
 
     package var wanted: Moonraftpb_HistoryRequest
@@ -25,7 +26,7 @@ package struct HistorySearch: Sendable {
         response.hasAuthors_p = showsAuthors
         response.compactRevision = max(0, store.compactRevision)
         let revisions = revisions(from: oldest, times)
-        let count = wanted.hasUser ? Self.maxExamined : limit + 1
+        let count = wanted.hasUser ? maxExamined(in: store) : limit + 1
         let changes = try store.changes(
             key: Array(wanted.key), rangeEnd: Array(wanted.rangeEnd), in: revisions, limit: count, reader: reader)
         let found = changes.lazy.filter(isByWantedUser).map { version($0, times) }.filter(isInTime).prefix(limit + 1)
@@ -37,6 +38,14 @@ package struct HistorySearch: Sendable {
         }
         response.isCompacted = !response.more && !revisions.isEmpty && revisions.lowerBound.main < store.compactRevision
         return response
+    }
+
+    /// One call reads this many records at most, however few of them its filters select. Each call walks all keys of the
+    /// range, so with pages of a fixed size a long search would take the square of the keys. The first page often suffices.
+    private func maxExamined(in store: MVCCStore) -> Int {
+        guard wanted.before > 0 else { return Self.minExamined }
+        let index = store.statistics
+        return max(Self.minExamined, (index.keys + index.tombstones) / Self.keysPerExamined)
     }
 
     private func revisions(from oldest: Int64, _ times: RevisionTimes) -> Range<Revision> {
