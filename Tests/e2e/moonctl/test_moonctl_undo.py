@@ -1,10 +1,13 @@
 """`moonctl undo` makes a prefix what it was, on the production profile (docs/operating/undo.md)."""
 
 import json
+import random
 import re
+import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timezone
+from pathlib import Path
 
 import pytest
 
@@ -207,4 +210,40 @@ def test_a_time_before_the_first_write_of_a_running_cluster_is_the_empty_store(t
         moment = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(second))
         run([moonctl_binary(), *single.ctl_flags, "undo", "/", "--to", moment, "--yes"])
         assert values(client, b"/") == {}
+    single.stop()
+
+
+@pytest.mark.parametrize("from_backup", [False, True])
+def test_many_keys_return_in_their_order_without_being_in_memory(tmp_path, binary, from_backup):
+    """The values have 40 MB, and the order of the keys is not that of their creation."""
+    keys = [b"/many/%05d" % number for number in range(10_000)]
+    random.Random(1).shuffle(keys)
+    single = Server(tmp_path).start()
+    program = [moonctl_binary(), *single.ctl_flags]
+
+    def preview(*arguments):
+        """The lines, and the most memory in kB. The pipe holds the command up after it has compared all keys."""
+        with subprocess.Popen([*program, "undo", *arguments, "--dry-run"], stdout=subprocess.PIPE) as process:
+            first = process.stdout.readline()
+            peak = re.search(r"VmHWM:\s+(\d+)", Path("/proc/%d/status" % process.pid).read_text())[1]
+            return (first + process.stdout.read()).splitlines()[:-1], int(peak)
+
+    with single.client() as client:
+        batches = [keys[first:first + 100] for first in range(0, len(keys), 100)]
+        for batch in batches:
+            client.txn(success=[put_op(key, key * 360) for key in batch])
+        past = ["--to", str(client.revision())]
+        if from_backup:
+            run([*program, "snapshot", "save", tmp_path / "backup.db"])
+            past += ["--from", str(tmp_path / "backup.db")]
+        client.delete(b"/many/", prefix_end(b"/many/"))
+
+        lines, peak = preview("/many/", *past)
+        assert [line.split()[1] for line in lines] == [key for batch in batches for key in sorted(batch)]
+        assert peak < preview("/many/", *past, "--match", "/many/0[0-4]*")[1] + 10_000
+
+        failed = run([*program, "undo", "/many/", *past[:2], "--yes"], env={"TMPDIR": "/missing"}, check=False)
+        assert failed.returncode == 1 and "cannot create /missing/" in failed.stderr and not values(client, b"/many/")
+        assert run([*program, "undo", "/many/", *past, "--yes"], timeout=150).stdout.endswith("Undid 10000 of 10000 keys\n")
+        assert all(client.get(key).value == key * 360 for key in keys[::100])
     single.stop()

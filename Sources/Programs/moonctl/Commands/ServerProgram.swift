@@ -27,21 +27,31 @@ enum ServerProgram {
     static func output(of words: [String], for purpose: String = "a new set of plugins", input: Data = Data())
         async throws(CommandError) -> Data
     {
+        let file = try await outputFile(of: words, for: purpose, input: input)
+        defer { fclose(file) }
+        return Data(ChildProcess.readAll(file))
+    }
+
+    /// The same for an output that may be too long for memory. The caller closes the file.
+    static func outputFile(of words: [String], for purpose: String, input: Data = Data())
+        async throws(CommandError) -> UnsafeMutablePointer<FILE>
+    {
         let program = try path(["moonraft"], for: purpose)
         // Files, so that neither process waits for the other to empty a pipe.
         guard let source = tmpfile(), let target = tmpfile(), Output.write(Array(input), fileno(source)) else {
             throw CommandError(.error, "cannot write a temporary file: \(String(cString: strerror(errno)))")
         }
-        defer { for file in [source, target] { fclose(file) } }
+        defer { fclose(source) }
         lseek(fileno(source), 0, SEEK_SET)
         let failure = await ChildProcess.run(
             ([program] + words).map { Array($0.utf8) }, adding: ["MOONCTL_FORWARDED=1"],
             descriptors: [STDIN_FILENO: fileno(source), STDOUT_FILENO: fileno(target)])
         if let failure {
+            fclose(target)
             throw CommandError(.error, failure.reason.hasPrefix("exit") ? nil : "moonraft: \(failure.reason)")
         }
         lseek(fileno(target), 0, SEEK_SET)
-        return Data(ChildProcess.readAll(target))
+        return target
     }
 
     /// The program beside this one comes first, because it has the same version.

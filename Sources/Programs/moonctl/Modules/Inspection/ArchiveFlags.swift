@@ -1,5 +1,5 @@
 import ArgumentParser
-import FoundationEssentials
+import Glibc
 import MoonraftBase
 
 /// The archive of backups that a command reads besides the cluster. The program `moonraft` does that for it.
@@ -30,9 +30,10 @@ struct ArchiveFlags: ParsableArguments {
             hint: "If that is intended, add --other-cluster.")
     }
 
-    /// The output of a subcommand of `moonraft backup`.
-    func read(_ words: [String], for command: String) async throws(CommandError) -> Data {
+    /// The output of a subcommand of `moonraft backup`. The caller closes the file.
+    func read(_ words: [String], for command: String) async throws(CommandError) -> UnsafeMutablePointer<FILE> {
         let options = identity.map { "--identity=\($0)" } + (history.map { ["--history=\($0)"] } ?? [])
-        return try await ServerProgram.output(of: ["backup"] + words + options + [from ?? ""], for: "\(command) --from")
+        return try await ServerProgram.outputFile(
+            of: ["backup"] + words + options + [from ?? ""], for: "\(command) --from")
     }
 }

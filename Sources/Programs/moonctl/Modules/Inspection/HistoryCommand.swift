@@ -1,5 +1,6 @@
 import ArgumentParser
 import FoundationEssentials
+import Glibc
 import Moonraft
 import MoonraftAdminWire
 import MoonraftText
@@ -159,8 +160,9 @@ struct HistoryCommand: ClientCommand {
             request.beforeSub = 0
         }
         let words = ["history", "--request=\(Base64.encode(request.encoded))"] + (diff ? ["--values"] : [])
-        let bytes = try await archive.read(words, for: "history")
-        guard var merged = try? Moonraftpb_HistoryResponse(serializedBytes: bytes) else {
+        let file = try await archive.read(words, for: "history")
+        defer { fclose(file) }
+        guard var merged = try? Moonraftpb_HistoryResponse(serializedBytes: ChildProcess.readAll(file)) else {
             throw CommandError(.error, "the history of the archive cannot be read")
         }
         try archive.check(cluster: merged.header.clusterID, is: response.header.clusterID)

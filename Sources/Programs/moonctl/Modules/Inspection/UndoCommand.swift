@@ -7,6 +7,7 @@ import MoonraftBase
 import MoonraftProgress
 import MoonraftText
 import MoonraftWire
+import SwiftProtobuf
 
 /// `undo`: makes the keys with a prefix what they were, in a running cluster.
 struct UndoCommand: ClientCommand {
@@ -62,47 +63,71 @@ struct UndoCommand: ClientCommand {
         let now = try await keys(at: 0, session, ifCompacted: "Run the command again.")
         try archive.check(cluster: then.header.clusterID, is: now.header.clusterID)
         let previewRevision = previewedAt ?? now.header.revision
-        let previewed = try await previewedKeys(session) ?? now.kvs
-        var derived = await DerivedKeyFilter(session, askingAbout: range.key)
-        var plan = UndoPlan(
-            now: previewed.filter { !derived.omits($0.key) }, then: then.kvs.filter { !derived.omits($0.key) })
+        let previewed = try await previewedKeys(session)
         let rules = UndoPlan.LeaseRules(includesLive: liveLeases, makesPermanent: withoutLeases)
-        plan.applyLeaseRules(rules, ended: try await expired(plan.leases, session))
-        plan.omitChanges(after: previewRevision)
-        preview(plan, from: previewRevision, to: then.header.revision, session)
-        if plan.steps.isEmpty { return }
-        if then.kvs.isEmpty {
+        var plan = UndoPlan(rules: rules, previewRevision: previewRevision)
+        var writer = UndoWriter(session, keysPerSecond: rate)
+        try await compare(then, with: previewed, now: now, &plan, &writer, session)
+        try preview(plan, to: then.header.revision, session)
+        if plan.stepCount == 0 { return }
+        if then.pairs.count == 0 {
             session.warn("Warning: none of these keys existed at that point, so the undo deletes all of them")
         }
 
         let again = "--to r\(then.header.revision) --previewed-at \(previewRevision)"
         if dryRun { return session.warn("To write exactly this, replace --to and --dry-run by: \(again)") }
-        // Kubernetes expects each object to have a revision of its own.
-        let isKubernetes = plan.steps.contains { $0.key.starts(with: "/registry/".utf8) }
-        var writer = UndoWriter(session, batchKeys: isKubernetes ? 1 : UndoWriter.usualBatchKeys, keysPerSecond: rate)
-        let remaining = writer.remaining(of: plan.steps, present: now.kvs)
         if writer.doneCount > 0 { session.warn("Done already: \(counted(writer.doneCount, "key"))") }
-        if remaining.count > writer.batchKeys {
+        if writer.remainingCount > writer.batchKeys(for: plan) {
             session.warn("This takes several transactions. It is not atomic, so clients can see a part of it")
         }
         try confirm(session)
         session.warn("If it is interrupted, continue it with: \(again)")
         do throws(CommandError) {
-            try await writer.run(remaining)
+            try await writer.run(batchKeys: writer.batchKeys(for: plan))
         } catch {
-            report(writer, of: plan, session)
+            try report(writer, of: plan, session)
             throw error
         }
-        try await writer.verify(in: keys(at: 0, session, ifCompacted: "The writes are done, but not verified.").kvs)
-        report(writer, of: plan, session)
-        if writer.doneCount < plan.steps.count { throw CommandError(.error, "some keys were not undone") }
+        try await writer.verify(in: keys(at: 0, session, ifCompacted: "The writes are done, but not verified.").pairs)
+        try report(writer, of: plan, session)
+        if writer.doneCount < plan.stepCount { throw CommandError(.error, "some keys were not undone") }
+    }
+
+    /// Gives each key that differs to the plan, and each step of the plan to the writer.
+    ///
+    /// - Parameter previewed: nil if the preview is of the keys as they are now.
+    private func compare(
+        _ then: Keys, with previewed: Keys?, now: Keys, _ plan: inout UndoPlan, _ writer: inout UndoWriter,
+        _ session: Session
+    ) async throws(CommandError) {
+        let seen = previewed ?? now
+        var derived = await DerivedKeyFilter(session, askingAbout: range.key)
+        var hasEnded: [Int64: Bool] = [0: false]
+        while let key = try [then.pairs.nextRank(), seen.pairs.nextRank()].compactMap(\.self)
+            .min(by: { $0.lexicographicallyPrecedes($1) })
+        {
+            let difference = try UndoPlan.Step(key: Data(key), now: seen.pairs.take(key), then: then.pairs.take(key))
+            if derived.omits(difference.key) || difference.isDone(in: difference.now) { continue }
+            let lease = difference.then?.lease ?? 0
+            if hasEnded[lease] == nil { hasEnded[lease] = try await hasExpired(lease, session) }
+            guard let step = try plan.add(difference, hasLeaseEnded: hasEnded[lease] == true) else { continue }
+            try writer.add(step, present: previewed == nil ? step.now : now.pairs.take(key))
+        }
     }
 
     // MARK: Reading
 
-    private func oldKeys(at point: RestorePoint, _ session: Session) async throws(CommandError)
-        -> Etcdserverpb_RangeResponse
-    {
+    /// The selected keys at the revision of the header. They are copied, so that a compaction cannot end a long undo.
+    private struct Keys {
+        var header = Etcdserverpb_ResponseHeader()
+        let pairs = SortedSpool<Mvccpb_KeyValue>()
+
+        func add(_ more: [Mvccpb_KeyValue]) throws(CommandError) {
+            for pair in more { try pairs.append(pair, rank: Array(pair.key)) }
+        }
+    }
+
+    private func oldKeys(at point: RestorePoint, _ session: Session) async throws(CommandError) -> Keys {
         let advice = "Name the archive of backups, or a backup file, with --from."
         if archive.from != nil { return try await archivedKeys(at: point) }
         guard case .time(let second) = point else {
@@ -157,17 +182,46 @@ struct UndoCommand: ClientCommand {
 
     private static var currentSecond: Int64 { Int64(Date().timeIntervalSince1970) }
 
-    private func archivedKeys(at point: RestorePoint) async throws(CommandError)
-        -> Etcdserverpb_RangeResponse
-    {
+    private func archivedKeys(at point: RestorePoint) async throws(CommandError) -> Keys {
         let options =
             ["--to=\(point)"] + (prefix.bytes.isEmpty ? [] : ["--prefix=\(Base64.encode(prefix.bytes))"])
             + match.map { "--match=\($0)" }
-        let bytes = try await archive.read(["keys"] + options, for: "undo")
-        guard let response = try? Etcdserverpb_RangeResponse(serializedBytes: bytes), response.hasHeader else {
-            throw CommandError(.error, "the keys of the archive cannot be read; choose a longer prefix")
+        let file = try await archive.read(["keys"] + options, for: "undo")
+        defer { fclose(file) }
+        let unreadable = CommandError(.error, "the keys of the archive cannot be read")
+        var keys = Keys()
+        var hasHeader = false
+        while let field = Self.nextField(in: file) {
+            guard let part = try? Etcdserverpb_RangeResponse(serializedBytes: field) else { throw unreadable }
+            if part.hasHeader {
+                keys.header = part.header
+                hasHeader = true
+            }
+            try keys.add(part.kvs)
         }
-        return response
+        guard hasHeader, ferror(file) == 0 else { throw unreadable }
+        return keys
+    }
+
+    /// The next field of a long message whose fields are numbers and messages. Each can be decoded as a message of the same type.
+    private static func nextField(in file: UnsafeMutablePointer<FILE>) -> [UInt8]? {
+        var field: [UInt8] = []
+        func varint() -> Int {
+            var value = 0
+            for shift in stride(from: 0, to: 63, by: 7) {
+                guard let byte = UInt8(exactly: getc(file)) else { break }
+                field.append(byte)
+                value |= Int(byte & 0x7F) << shift
+                if byte < 0x80 { break }
+            }
+            return value
+        }
+        let hasLength = varint() & 7 == 2
+        let number = varint()
+        if hasLength {
+            field += [UInt8](unsafeUninitializedCapacity: number) { $1 = fread($0.baseAddress, 1, number, file) }
+        }
+        return field.isEmpty ? nil : field
     }
 
     private var range: Etcdserverpb_RangeRequest {
@@ -178,10 +232,10 @@ struct UndoCommand: ClientCommand {
     }
 
     /// The keys that an earlier preview has seen; nil without one, or if its revision has been compacted.
-    private func previewedKeys(_ session: Session) async throws(CommandError) -> [Mvccpb_KeyValue]? {
+    private func previewedKeys(_ session: Session) async throws(CommandError) -> Keys? {
         guard let previewedAt else { return nil }
         do throws(CommandError) {
-            return try await selectedKeys(at: previewedAt, session).kvs
+            return try await selectedKeys(at: previewedAt, session)
         } catch {
             guard error.cause == .compacted else { throw error }
             session.warn(
@@ -191,7 +245,7 @@ struct UndoCommand: ClientCommand {
     }
 
     private func keys(at revision: Int64, _ session: Session, ifCompacted advice: String) async throws(CommandError)
-        -> Etcdserverpb_RangeResponse
+        -> Keys
     {
         do throws(CommandError) {
             return try await selectedKeys(at: revision, session)
@@ -200,23 +254,20 @@ struct UndoCommand: ClientCommand {
         }
     }
 
-    /// The selected keys at a revision, which the header of the result has. 0 is the current one.
-    private func selectedKeys(at revision: Int64, _ session: Session) async throws(CommandError)
-        -> Etcdserverpb_RangeResponse
-    {
+    /// - Parameter revision: 0 is the current one.
+    private func selectedKeys(at revision: Int64, _ session: Session) async throws(CommandError) -> Keys {
         var request = range
         request.revision = revision
         request.limit = Self.pageKeys
         // Patterns often select a tiny part of their prefix.
         request.keysOnly = !match.isEmpty
-        var result = Etcdserverpb_RangeResponse()
+        var result = Keys()
         while true {
             let page: Etcdserverpb_RangeResponse = try await session.call(.range, request)
             if request.revision == 0 { request.revision = page.header.revision }
             result.header = page.header
             result.header.revision = request.revision
-            result.kvs +=
-                request.keysOnly ? try await matchingValues(of: page, at: request.revision, session) : page.kvs
+            try result.add(request.keysOnly ? await matchingValues(of: page, at: request.revision, session) : page.kvs)
             guard page.more, let last = page.kvs.last else { return result }
             request.key = last.key + [0]
         }
@@ -240,46 +291,25 @@ struct UndoCommand: ClientCommand {
         return pairs
     }
 
-    private func expired(_ leases: Set<Int64>, _ session: Session) async throws(CommandError) -> Set<Int64> {
-        var expired: Set<Int64> = []
-        for id in leases {
-            let request = Etcdserverpb_LeaseTimeToLiveRequest.with { $0.id = id }
-            let response: Etcdserverpb_LeaseTimeToLiveResponse = try await session.call(.leaseTimeToLive, request)
-            if response.ttl < 0 { expired.insert(id) }
-        }
-        return expired
+    private func hasExpired(_ lease: Int64, _ session: Session) async throws(CommandError) -> Bool {
+        let request = Etcdserverpb_LeaseTimeToLiveRequest.with { $0.id = lease }
+        let response: Etcdserverpb_LeaseTimeToLiveResponse = try await session.call(.leaseTimeToLive, request)
+        return response.ttl < 0
     }
 
     // MARK: Talking
 
-    private func preview(_ plan: UndoPlan, from now: Int64, to then: Int64, _ session: Session) {
-        func size(_ pair: Mvccpb_KeyValue?) -> String { ByteSize.text(UInt64(pair?.value.count ?? 0)) }
-        func change(_ step: UndoPlan.Step) -> String {
-            if step.now == nil { return "+ \(Self.name(step)) (\(size(step.then)))" }
-            return step.then == nil
-                ? "- \(Self.name(step))" : "~ \(Self.name(step)) (\(size(step.now)) to \(size(step.then)))"
-        }
-        list(plan.steps, session) { change($0) + ($0.hasLease ? ", although its lease is alive" : "") }
-        list(plan.omitted, session) { Self.line(for: $0.step, $0.reason) }
-        let created = plan.steps.count { $0.now == nil }
-        let deleted = plan.steps.count { $0.then == nil }
+    private func preview(_ plan: UndoPlan, to then: Int64, _ session: Session) throws(CommandError) {
+        for lines in [plan.stepLines, plan.omittedLines] { try list(lines, session) }
         session.line(
-            "From revision \(now) back to revision \(then): \(created) to create, "
-                + "\(plan.steps.count - created - deleted) to change, \(deleted) to delete")
-        let live = plan.omitted.count { $0.reason == .liveLease }
-        let ended = plan.omitted.count { $0.reason == .endedLease }
-        if live > 0 { session.warn("Keys whose lease is alive are left out (\(live)); see --live-leases") }
-        if ended > 0 { session.warn("Keys whose lease is gone are left out (\(ended)); see --without-leases") }
-    }
-
-    private static func line(for step: UndoPlan.Step, _ omission: UndoPlan.Omission) -> String {
-        let reason =
-            switch omission {
-            case .liveLease: "its lease is alive"
-            case .endedLease: "its lease is gone"
-            case .changedSincePreview: "it has changed since the preview"
-            }
-        return "! \(name(step)) stays as it is, because \(reason)"
+            "From revision \(plan.previewRevision) back to revision \(then): \(plan.createdCount) to create, "
+                + "\(plan.stepCount - plan.createdCount - plan.deletedCount) to change, \(plan.deletedCount) to delete")
+        if let live = plan.omittedCounts[.liveLease] {
+            session.warn("Keys whose lease is alive are left out (\(live)); see --live-leases")
+        }
+        if let ended = plan.omittedCounts[.endedLease] {
+            session.warn("Keys whose lease is gone are left out (\(ended)); see --without-leases")
+        }
     }
 
     private func confirm(_ session: Session) throws(CommandError) {
@@ -292,20 +322,14 @@ struct UndoCommand: ClientCommand {
         }
     }
 
-    private func report(_ writer: UndoWriter, of plan: UndoPlan, _ session: Session) {
-        list(writer.changed, session) { Self.line(for: $0, .changedSincePreview) }
-        list(writer.rejected, session) { "! \(Self.name($0.step)) was rejected: \($0.reason)" }
-        list(writer.altered, session) {
-            "! \(Self.name($0)) was written, but is not what it was; a plugin may have changed the write"
-        }
-        session.line("Undid \(writer.doneCount) of \(counted(plan.steps.count, "key"))")
+    private func report(_ writer: UndoWriter, of plan: UndoPlan, _ session: Session) throws(CommandError) {
+        for lines in [writer.changed, writer.rejected, writer.altered] { try list(lines, session) }
+        session.line("Undid \(writer.doneCount) of \(counted(plan.stepCount, "key"))")
     }
 
-    private func list<Item>(_ items: [Item], _ session: Session, _ line: (Item) -> String) {
-        let shown = items.prefix(dryRun ? .max : Self.shownKeys)
-        for item in shown { session.line(line(item)) }
-        if shown.count < items.count { session.line("  and \(items.count - shown.count) more") }
+    private func list(_ lines: UndoPlan.Lines, _ session: Session) throws(CommandError) {
+        let shown = dryRun ? lines.count : min(lines.count, Self.shownKeys)
+        for _ in 0..<shown { session.line(try lines.next()?.value ?? "") }
+        if shown < lines.count { session.line("  and \(lines.count - shown) more") }
     }
-
-    private static func name(_ step: UndoPlan.Step) -> String { TerminalText.escaped(step.key) }
 }

@@ -2,86 +2,98 @@ import Moonraft
 import MoonraftBase
 import MoonraftProgress
 import MoonraftWire
+import SwiftProtobuf
 
 /// Carries out the steps of an undo in transactions. It writes as any client does, so permissions, plugins and the audit see it.
 struct UndoWriter {
     /// Within the default limits of servers, with room for what scripts add.
-    static let usualBatchKeys = 64
+    private static let maxBatchKeys = 64
     private static let maxBatchBytes = 512 << 10
     /// So many rejections have one cause, and the other keys would meet it too.
     private static let maxRejections = 100
 
-    let session: Session
-    let batchKeys: Int
+    private let session: Session
     private let keysPerSecond: Int?
     /// The end of the retries. It is set at the first failure after a response.
     private var retryDeadline: ContinuousClock.Instant?
     private var hasReportedRetry = false
     private(set) var doneCount = 0
-    /// The steps that this run has written, each with the revision of its transaction.
-    private var written: [(step: UndoPlan.Step, revision: Int64)] = []
-    /// Keys that differ although their write has succeeded.
-    private(set) var altered: [UndoPlan.Step] = []
-    /// Keys that somebody has changed since the preview.
-    private(set) var changed: [UndoPlan.Step] = []
-    private(set) var rejected: [(step: UndoPlan.Step, reason: String)] = []
+    /// The steps that are left, in the order of their writes.
+    private let remaining = SortedSpool<Mvccpb_Event>()
+    /// The steps that this run has written, by key.
+    private let written = SortedSpool<Mvccpb_Event>()
+    /// The lines of the report. They name the keys that somebody has changed since the preview, those that the cluster has rejected, and
+    /// those that differ although their write has succeeded.
+    let changed = UndoPlan.Lines()
+    let rejected = UndoPlan.Lines()
+    let altered = UndoPlan.Lines()
 
-    init(_ session: Session, batchKeys: Int, keysPerSecond: Int?) {
+    init(_ session: Session, keysPerSecond: Int?) {
         self.session = session
-        self.batchKeys = min(batchKeys, keysPerSecond ?? .max)
         self.keysPerSecond = keysPerSecond
     }
 
-    /// Counts the steps that are done already and those whose key has changed, and returns the others.
-    ///
-    /// - Parameter present: those of their keys that exist now.
-    mutating func remaining(of steps: some Sequence<UndoPlan.Step>, present: [Mvccpb_KeyValue]) -> [UndoPlan.Step] {
-        let present = Dictionary(present.map { ($0.key, $0) }) { first, _ in first }
-        var remaining: [UndoPlan.Step] = []
-        for step in steps {
-            if step.isDone(in: present[step.key]) {
-                doneCount += 1
-            } else if present[step.key]?.modRevision != step.now?.modRevision {
-                changed.append(step)
-            } else {
-                remaining.append(step)
-            }
+    var remainingCount: Int { remaining.count }
+
+    /// Kubernetes expects each object to have a revision of its own.
+    func batchKeys(for plan: UndoPlan) -> Int {
+        plan.isForKubernetes ? 1 : min(Self.maxBatchKeys, keysPerSecond ?? .max)
+    }
+
+    /// Keeps a step for ``run(batchKeys:)``, unless it is done already or its key has changed.
+    mutating func add(_ step: UndoPlan.Step, present: Mvccpb_KeyValue?) throws(CommandError) {
+        if step.isDone(in: present) {
+            doneCount += 1
+        } else if present?.modRevision != step.now?.modRevision {
+            try noteChange(of: step)
+        } else {
+            try remaining.append(step.event(), rank: step.rank)
         }
-        return remaining
+    }
+
+    private func noteChange(of step: UndoPlan.Step) throws(CommandError) {
+        try changed.append(.init(UndoPlan.Omission.changedSincePreview.line(for: step)), rank: step.rank)
     }
 
     /// - Throws: if the cluster fails, as opposed to rejecting one key.
-    mutating func run(_ steps: [UndoPlan.Step]) async throws(CommandError) {
-        let bar = ProgressBar("Undoing", in: .count("keys"), of: UInt64(steps.count))
+    mutating func run(batchKeys: Int) async throws(CommandError) {
+        let total = UInt64(remaining.count)
+        let bar = ProgressBar("Undoing", in: .count("keys"), of: total)
         defer { bar.erase() }
-        var rest = steps[...]
-        while !rest.isEmpty {
+        var sentCount: UInt64 = 0
+        var next = try remaining.next().map(UndoPlan.Step.init)
+        while next != nil {
+            var batch: [UndoPlan.Step] = []
             var bytes = 0
-            let fitting = rest.prefix(batchKeys).prefix {
-                bytes += 2 * $0.key.count + ($0.then?.value.count ?? 0)
-                return bytes <= Self.maxBatchBytes
+            while let step = next, batch.count < batchKeys {
+                bytes += 2 * step.key.count + (step.then?.value.count ?? 0)
+                if bytes > Self.maxBatchBytes, !batch.isEmpty { break }
+                batch.append(step)
+                next = try remaining.next().map(UndoPlan.Step.init)
             }
-            let count = max(1, fitting.count)
             let start = ContinuousClock.now
-            try await write(rest.prefix(count))
-            rest.removeFirst(count)
-            bar.move(to: UInt64(steps.count - rest.count), of: UInt64(steps.count))
-            if let keysPerSecond, !rest.isEmpty {
-                try? await Task.sleep(until: start + .seconds(count) / keysPerSecond)
+            try await write(batch[...])
+            sentCount += UInt64(batch.count)
+            bar.move(to: sentCount, of: total)
+            if let keysPerSecond, next != nil {
+                try? await Task.sleep(until: start + .seconds(batch.count) / keysPerSecond)
             }
         }
     }
 
     /// Finds the keys that their writes have not restored. One that somebody has written or deleted afterwards was restored.
-    mutating func verify(in present: [Mvccpb_KeyValue]) async throws(CommandError) {
-        let present = Dictionary(present.map { ($0.key, $0) }) { first, _ in first }
-        for (step, revision) in written where !step.isDone(in: present[step.key]) {
-            if let now = present[step.key] {
-                if now.modRevision > revision { continue }
-            } else if try await wasDone(step, at: revision) {
+    mutating func verify(in present: SortedSpool<Mvccpb_KeyValue>) async throws(CommandError) {
+        while let event = try written.next() {
+            let step = UndoPlan.Step(event)
+            let now = try present.take(Array(step.key))
+            if step.isDone(in: now) { continue }
+            if let now {
+                if now.modRevision > event.kv.modRevision { continue }
+            } else if try await wasDone(step, at: event.kv.modRevision) {
                 continue
             }
-            altered.append(step)
+            let line = "! \(step.name) was written, but is not what it was; a plugin may have changed the write"
+            try altered.append(.init(line), rank: Array(step.key))
             doneCount -= 1
         }
     }
@@ -114,13 +126,19 @@ struct UndoWriter {
             let response = try await send(request)
             // An attempt whose response was lost may have written the key already.
             if response.succeeded || single?.isDone(in: response.responses.first?.responseRange.kvs.first) == true {
-                written += batch.map { ($0, response.header.revision) }
-                return doneCount += batch.count
+                doneCount += batch.count
+                for step in batch {
+                    try written.append(step.event(at: response.header.revision), rank: Array(step.key))
+                }
+                return
             }
-            if let single { return changed.append(single) }
+            if let single { return try noteChange(of: single) }
         } catch {
             guard error.isRejection, rejected.count < Self.maxRejections else { throw error }
-            if let single { return rejected.append((single, error.message ?? "")) }
+            if let single {
+                let line = "! \(single.name) was rejected: \(error.message ?? "")"
+                return try rejected.append(.init(line), rank: single.rank)
+            }
         }
         try await write(batch.prefix(batch.count / 2))
         try await write(batch.dropFirst(batch.count / 2))

@@ -45,14 +45,7 @@ final class SourceSnapshot: ByteSource, Sendable {
     }
 
     private static func temporaryFile() throws(CallError) -> Int32 {
-        let path = "\(environment("TMPDIR") ?? "/var/tmp")/moonctl-XXXXXX"
-        var bytes = path.utf8CString.map { $0 }
-        let descriptor = mkstemp(&bytes)
-        guard descriptor >= 0 else {
-            throw CallError(.internal, "cannot create \(path): \(String(cString: strerror(errno)))")
-        }
-        unlink(bytes)
-        return descriptor
+        do { return try DiskFile.temporary().descriptor } catch { throw CallError(.internal, error.message ?? "") }
     }
 
     func read(at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer) throws(DiskError) {
