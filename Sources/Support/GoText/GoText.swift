@@ -7,42 +7,58 @@ package enum GoText {
     /// The bytes as a double-quoted Go literal (`%q`). Printable text stays unchanged; everything else, and every
     /// byte that is not valid UTF-8, is escaped.
     package static func quote(_ bytes: some Collection<UInt8>) -> String {
-        var out = "\""
-        var decoder = UTF8Scanner(bytes)
-        while let chunk = decoder.next() {
-            switch chunk {
-            case .invalid(let byte): out += "\\x" + hex(byte)
-            case .scalar(let scalar): append(scalar, &out)
+        var out: [UInt8] = []
+        out.reserveCapacity(bytes.count + 2)
+        Array(bytes).withUnsafeBytes { quote($0, to: &out, spelling: spelling) }
+        return String(decoding: out, as: UTF8.self)
+    }
+
+    /// Appends the bytes in double quotes. Go and JSON write printable ASCII alike, so only the rest needs a `spelling`.
+    package static func quote(
+        _ bytes: UnsafeRawBufferPointer, to out: inout [UInt8], spelling: (UTF8Scanner.Chunk) -> String
+    ) {
+        func isPrintableASCII(_ byte: UInt8) -> Bool { byte >= UInt8(ascii: " ") && byte <= UInt8(ascii: "~") }
+        out.append(UInt8(ascii: "\""))
+        var index = 0
+        while index < bytes.count {
+            let byte = bytes[index]
+            if isPrintableASCII(byte) {
+                if byte == UInt8(ascii: "\"") || byte == UInt8(ascii: "\\") { out.append(UInt8(ascii: "\\")) }
+                out.append(byte)
+                index += 1
+            } else {
+                let others = bytes[index...].prefix { !isPrintableASCII($0) }
+                var scanner = UTF8Scanner(others)
+                while let chunk = scanner.next() { out += spelling(chunk).utf8 }
+                index = others.endIndex
             }
         }
-        return out + "\""
+        out.append(UInt8(ascii: "\""))
     }
 
-    private static func append(_ scalar: Unicode.Scalar, _ out: inout String) {
-        switch scalar {
-        case "\"": out += "\\\""
-        case "\\": out += "\\\\"
-        case "\u{7}": out += "\\a"
-        case "\u{8}": out += "\\b"
-        case "\u{C}": out += "\\f"
-        case "\n": out += "\\n"
-        case "\r": out += "\\r"
-        case "\t": out += "\\t"
-        case "\u{B}": out += "\\v"
-        case _ where isPrintable(scalar): out.unicodeScalars.append(scalar)
-        case _ where scalar.value < 0x80: out += "\\x" + hex(UInt8(scalar.value))
-        case _ where scalar.value < 0x10000:
-            out += "\\u" + padded(String(scalar.value, radix: 16), 4)
-        default: out += "\\U" + padded(String(scalar.value, radix: 16), 8)
+    private static func spelling(_ chunk: UTF8Scanner.Chunk) -> String {
+        switch chunk {
+        case .scalar("\u{7}"): "\\a"
+        case .scalar("\u{8}"): "\\b"
+        case .scalar("\u{C}"): "\\f"
+        case .scalar("\n"): "\\n"
+        case .scalar("\r"): "\\r"
+        case .scalar("\t"): "\\t"
+        case .scalar("\u{B}"): "\\v"
+        case .scalar(let scalar) where isPrintable(scalar): String(scalar)
+        case .scalar(let scalar) where scalar.isASCII: "\\x" + hex(UInt8(scalar.value))
+        case .scalar(let scalar) where scalar.value < 0x10000: "\\u" + padded(String(scalar.value, radix: 16), 4)
+        case .scalar(let scalar): "\\U" + padded(String(scalar.value, radix: 16), 8)
+        case .invalid(let byte): "\\x" + hex(byte)
         }
     }
 
+    /// The only printable space is that of ASCII, which never gets here.
     private static func isPrintable(_ scalar: Unicode.Scalar) -> Bool {
         switch scalar.properties.generalCategory {
         case .control, .format, .surrogate, .privateUse, .unassigned, .lineSeparator,
-            .paragraphSeparator:
+            .paragraphSeparator, .spaceSeparator:
             false
-        case .spaceSeparator: scalar == " "
         default: true
         }
     }

@@ -14,7 +14,10 @@ extension Etcdserverpb_RangeResponse: Report {
 
     func fields(_ output: inout Output) {
         output.fields(header)
-        for kv in kvs { kv.fields(&output, prefix: "") }
+        for kv in kvs {
+            kv.fields(&output, prefix: "")
+            output.flushIfFull()
+        }
         output.line("\"More\" : \(more)")
         output.line("\"Count\" : \(count)")
     }

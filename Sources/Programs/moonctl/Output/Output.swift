@@ -1,4 +1,5 @@
 import Glibc
+import MoonraftGoText
 
 /// Text for standard output and standard error. `flush` writes it.
 struct Output {
@@ -25,6 +26,12 @@ struct Output {
     mutating func byte(_ character: Unicode.Scalar) { bytes.append(UInt8(ascii: character)) }
 
     mutating func raw(_ raw: some Sequence<UInt8>) { bytes.append(contentsOf: raw) }
+
+    /// - Parameter spelling: of the characters outside printable ASCII.
+    mutating func quoted(_ text: String, spelling: (UTF8Scanner.Chunk) -> String) {
+        var text = text
+        text.withUTF8 { GoText.quote(UnsafeRawBufferPointer($0), to: &bytes, spelling: spelling) }
+    }
 
     /// Writes a whole line to standard error.
     mutating func error(_ text: String) { errorText(Palette.errors.message(text) + "\n") }

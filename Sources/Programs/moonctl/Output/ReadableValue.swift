@@ -24,8 +24,8 @@ indirect enum ReadableValue: Equatable {
         switch value {
         case .null: self = .null
         case .bool(let value): self = .bool(value)
-        case .integer(let value): self = .number("\(value)")
-        case .unsigned(let value): self = .number("\(value)")
+        case .integer(let value): self = .number(value.description)
+        case .unsigned(let value): self = .number(value.description)
         case .decimal(let value): self = .number(JSONOutput.digits(value))
         case .string(let value): self = .text(value)
         case .id(let id): self = id == 0 ? .null : .text(id.hexadecimal)
@@ -34,7 +34,7 @@ indirect enum ReadableValue: Equatable {
         case .bytes(let bytes):
             // Binary data must not look like text.
             self =
-                String(validating: bytes, as: UTF8.self).map { .text($0) }
+                bytes.withUnsafeBytes { String(validating: $0, as: UTF8.self) }.map { .text($0) }
                 ?? .map([Member(name: Self.binary, value: .text(bytes.base64EncodedString()))])
         case .list(let values): self = .list(values.map(ReadableValue.init))
         case .object(let object):
@@ -54,49 +54,63 @@ indirect enum ReadableValue: Equatable {
 
     /// - Parameter isIndented: on several lines, for people. Otherwise on one.
     func json(isIndented: Bool, _ palette: Palette) -> String {
-        json(isIndented ? "\n" : nil, palette)
+        var output = Output()
+        writeJSON(to: &output, isIndented: isIndented, palette)
+        return String(decoding: output.bytes, as: UTF8.self)
+    }
+
+    func writeJSON(to output: inout Output, isIndented: Bool, _ palette: Palette) {
+        writeJSON(to: &output, isIndented ? "\n" : nil, palette)
     }
 
     /// - Parameter line: what begins a line at this depth. Nil: everything is on one line.
-    private func json(_ line: String?, _ palette: Palette) -> String {
+    private func writeJSON(to output: inout Output, _ line: String?, _ palette: Palette) {
         let inner = line.map { $0 + "  " }
-        func enclosed(_ parts: [String], _ brackets: (String, String)) -> String {
-            if parts.isEmpty { return brackets.0 + brackets.1 }
-            return brackets.0 + (inner ?? "") + parts.joined(separator: "," + (inner ?? "")) + (line ?? "") + brackets.1
+        func write(_ text: String, _ color: Palette.Color) {
+            if palette.isOn { return output.text(palette.paint(Self.quoted(text), color)) }
+            output.quoted(text, spelling: Self.spelling)
+        }
+        func enclose<Part>(_ parts: [Part], _ open: Unicode.Scalar, _ close: Unicode.Scalar, _ write: (Part) -> Void) {
+            output.byte(open)
+            for (index, part) in parts.enumerated() {
+                if index > 0 { output.byte(",") }
+                if let inner { output.text(inner) }
+                write(part)
+            }
+            if let line, !parts.isEmpty { output.text(line) }
+            output.byte(close)
+            output.flushIfFull()
         }
         switch self {
-        case .null: return "null"
-        case .bool(let value): return "\(value)"
-        case .number(let digits): return digits
-        case .text(let text): return palette.paint(Self.quoted(text), .green)
-        case .list(let values): return enclosed(values.map { $0.json(inner, palette) }, ("[", "]"))
+        case .null: output.text("null")
+        case .bool(let value): output.text(value.description)
+        case .number(let digits): output.text(digits)
+        case .text(let text): write(text, .green)
+        case .list(let values): enclose(values, "[", "]") { $0.writeJSON(to: &output, inner, palette) }
         case .map(let members):
-            let colon = line == nil ? ":" : ": "
-            return enclosed(
-                members.map { member in
-                    palette.paint(Self.quoted(member.name), .blue) + colon + member.value.json(inner, palette)
-                }, ("{", "}"))
+            enclose(members, "{", "}") { member in
+                write(member.name, .blue)
+                output.byte(":")
+                if line != nil { output.byte(" ") }
+                member.value.writeJSON(to: &output, inner, palette)
+            }
         }
     }
 
     /// A string of JSON, which YAML can read as well.
-    static func quoted(_ text: String) -> String {
-        var result = "\""
-        for scalar in text.unicodeScalars {
-            switch scalar {
-            case "\"": result += "\\\""
-            case "\\": result += "\\\\"
-            case "\n": result += "\\n"
-            case "\r": result += "\\r"
-            case "\t": result += "\\t"
-            // Besides control characters, those that YAML does not allow or that end a line there.
-            case _ where scalar.value < 0x20 || (0x7F...0x9F).contains(scalar.value),
-                "\u{2028}", "\u{2029}", "\u{FEFF}", "\u{FFFE}", "\u{FFFF}":
-                result += "\\u" + GoText.padded(String(scalar.value, radix: 16), 4)
-            default: result.unicodeScalars.append(scalar)
-            }
+    static func quoted(_ text: String) -> String { Self.text(text).json(isIndented: false, .plain) }
+
+    private static func spelling(_ chunk: UTF8Scanner.Chunk) -> String {
+        guard case .scalar(let scalar) = chunk else { preconditionFailure("a string is not valid UTF-8") }
+        return switch scalar {
+        case "\n": "\\n"
+        case "\r": "\\r"
+        case "\t": "\\t"
+        // Besides control characters, those that YAML does not allow or that end a line there.
+        case "\0"..."\u{9F}", "\u{2028}", "\u{2029}", "\u{FEFF}", "\u{FFFE}", "\u{FFFF}":
+            "\\u" + GoText.padded(String(scalar.value, radix: 16), 4)
+        default: String(scalar)
         }
-        return result + "\""
     }
 
     // MARK: YAML
@@ -106,7 +120,7 @@ indirect enum ReadableValue: Equatable {
 
     private func yaml(_ indent: String, _ palette: Palette) -> String {
         switch self {
-        case .null, .bool, .number: return json(nil, palette)
+        case .null, .bool, .number: return json(isIndented: false, palette)
         case .text(let text): return palette.paint(Self.isPlain(text) ? text : Self.quoted(text), .green)
         case .list(let values):
             if values.isEmpty { return "[]" }

@@ -69,7 +69,8 @@ extension Report {
         case .table: output.text(table().text)
         case .readableJSON:
             // A program that reads several responses wants each on a line of its own.
-            output.line(ReadableValue(json(style)).json(isIndented: Palette.output.isTerminal, .output))
+            ReadableValue(json(style)).writeJSON(to: &output, isIndented: Palette.output.isTerminal, .output)
+            output.line("")
         case .yaml: output.text("---\n" + ReadableValue(json(style)).yaml(.output))
         case .columns:
             let columns = Self.formats.contains(.table) ? Columns(table()) : Columns(ReadableValue(json(style)))
