@@ -2,10 +2,11 @@
 
 import json
 import re
+import runpy
 
 import pytest
 
-from harness import moonctl_binary, run
+from harness import ROOT, moonctl_binary, run
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.skipif(moonctl_binary() is None, reason="moonctl is not built; set MOONCTL_BIN")]
 
@@ -29,6 +30,11 @@ def test_every_command_has_help():
         # People choose this command with a flag.
         path = path.replace("scan-live", "scan --live")
         assert re.search(r"USAGE: moonctl %s\s" % path, printed(path + " --help")), path
+
+
+def test_the_table_of_signatures_has_what_the_commands_declare():
+    script = runpy.run_path(str(ROOT / "scripts/command_signatures.py"))
+    assert script["TABLE"].read_text() == script["table"](moonctl_binary()), "run `make docs`"
 
 
 @pytest.mark.parametrize("shell", [" bash", "=zsh", " fish"])

@@ -105,7 +105,7 @@ struct CommandLineAdapter {
             rest = []
             return
         }
-        signature = CommandSignature(of: next)
+        signature = CommandSignature(of: path)
         rest = unknown.map(\.word) + rest
         unknown = []
     }
@@ -117,7 +117,7 @@ struct CommandLineAdapter {
         var live = self
         live.command = PluginLiveScan.self
         live.path[path.count - 1] = PluginLiveScan.name
-        live.signature = CommandSignature(of: PluginLiveScan.self)
+        live.signature = CommandSignature(of: live.path)
         live.unknown = []
         do {
             try live.read(unknown.map(\.word) + rest)
@@ -182,6 +182,9 @@ struct CommandLineAdapter {
     // MARK: The library
 
     private func parse(_ words: [String]) throws -> any ParsableCommand {
+        // From the root, the library would look at every command, and read the global flags twice. Only its help and its
+        // errors need that context.
+        if !isGroup, let parsed = try? command.parseAsRoot(words), type(of: parsed) == command { return parsed }
         do {
             return try root.parseAsRoot(path + words)
         } catch let failure where !root.exitCode(for: failure).isSuccess {

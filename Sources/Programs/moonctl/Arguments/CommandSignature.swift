@@ -1,9 +1,7 @@
-import ArgumentParser
-import FoundationEssentials
-
 /// The flags and the number of arguments that a command declares.
 ///
-/// ArgumentParser publishes them only in the JSON of `--experimental-dump-help`, so they are read from there.
+/// ArgumentParser publishes them only in the JSON of `--experimental-dump-help`, which is neither stable nor quick. So
+/// `make docs` copies them from there into ``declared``.
 struct CommandSignature: Sendable {
     struct Flag: Sendable {
         /// The long name, with its dashes.
@@ -12,7 +10,7 @@ struct CommandSignature: Sendable {
     }
 
     /// A group of commands takes only the global flags.
-    static let group = CommandSignature(of: GlobalFlags.self)
+    static let group = CommandSignature(of: [])
 
     /// The library's flags that print a text instead of running the command. The dump lists only `--help`.
     private static let helpFlags = [
@@ -26,20 +24,20 @@ struct CommandSignature: Sendable {
     /// Whether the words after `--` are a program to run, and not further arguments.
     private let takesProgram: Bool
 
-    init(of type: any ParsableArguments.Type) {
-        guard let dump = try? JSONDecoder().decode(HelpDump.self, from: Data(type._dumpHelp().utf8)) else {
-            preconditionFailure("ArgumentParser describes \(type) in an unknown format")
+    /// - Parameter path: the names of the commands below the root.
+    init(of path: [String]) {
+        guard let own = Self.declared[path.joined(separator: " ")] else {
+            preconditionFailure("the command \(path) has no signature; run `make docs`")
         }
-        let all = dump.command.arguments
-        for argument in all {
-            let names = (argument.names ?? []).map { ($0.kind == "long" ? "--" : "-") + $0.name }
-            guard let long = names.first(where: { $0.hasPrefix("--") }) else { continue }
-            for name in names { flags[name] = Flag(name: long, takesValue: argument.kind == "option") }
+        let words = own.flags.split(separator: " ")
+        if words.contains("*") { flags = Self.group.flags }
+        for word in words where word != "*" && word != "--" {
+            let takesValue = word.hasSuffix("=")
+            let names = word.dropLast(takesValue ? 1 : 0).split(separator: "|").map(String.init)
+            for name in names { flags[name] = Flag(name: names[0], takesValue: takesValue) }
         }
-        let positionals = all.filter { $0.kind == "positional" && $0.parsingStrategy != "postTerminator" }
-        let maximum = positionals.contains(where: \.isRepeating) ? Int.max : positionals.count
-        argumentCounts = positionals.count { !$0.isOptional }...maximum
-        takesProgram = all.contains { $0.parsingStrategy == "postTerminator" }
+        argumentCounts = own.arguments
+        takesProgram = words.contains("--")
     }
 
     static func isHelp(_ flag: String) -> Bool { helpFlags.contains { $0.name == flag } }
@@ -49,26 +47,4 @@ struct CommandSignature: Sendable {
         takesProgram
             ? argumentCounts.contains(count) && trailing != 0 : argumentCounts.contains(count + (trailing ?? 0))
     }
-}
-
-/// The part of the library's `ToolInfoV0` that a signature needs. The package does not export that type.
-private struct HelpDump: Decodable {
-    struct Command: Decodable {
-        let arguments: [Argument]
-    }
-
-    struct Argument: Decodable {
-        let kind: String
-        let names: [Name]?
-        let isOptional: Bool
-        let isRepeating: Bool
-        let parsingStrategy: String
-    }
-
-    struct Name: Decodable {
-        let kind: String
-        let name: String
-    }
-
-    let command: Command
 }
