@@ -10,6 +10,7 @@ import os
 import shutil
 import subprocess
 import tempfile
+import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -26,6 +27,8 @@ from plugin_sets import LIMIT, Shared
 from receivers import Webhook
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
+
+REQUIRED_PUTS = '[plugin.failure]\naudit = "closed"\n[plugin.match]\nrpcs = ["put"]\nstages = ["decided"]\n'
 
 
 def audited(directory, config="", more=""):
@@ -314,6 +317,19 @@ def test_a_collector_sees_a_gap_and_no_number_twice(tmp_path, binary):
         # The notice of the crash and the rebuilt records have numbers too.
         *before, (number, key) = sorted(numbered().items())
         assert before == [(1, "/a"), (3, "/b"), (4, "/c")] and number > 4 and key == "/d"
+        member.stop()
+
+
+def test_the_records_of_lone_puts_share_requests(tmp_path, binary):
+    with Webhook() as hook:
+        member = audited(tmp_path, 'path = ""\nurl = "%s"' % hook.url, REQUIRED_PUTS).start()
+        start = time.monotonic()
+        with member.client() as client:
+            for _ in range(100):
+                client.put(b"/key")
+        eventually(lambda: len(hook.events) >= 100, 20)
+        # Each batch has waited for 10 ms, so a slow machine only raises this bound.
+        assert len(hook.requests) <= (time.monotonic() - start) / 0.01 + 1
         member.stop()
 
 

@@ -15,6 +15,7 @@ final class Exporter: @unchecked Sendable {
     private let loop: any EventLoop
     private let deadLetters: DeadLetters
     private let log: Log
+    /// Whether ``work()`` will run anyway, so that new lines need not wake the loop.
     private let isCalled = Atomic(false)
 
     private enum Phase {
@@ -39,6 +40,8 @@ final class Exporter: @unchecked Sendable {
 
     /// A receiver that limits requests fails and recovers all the time. The same reason is logged once in so many seconds.
     private static let outageLogInterval = 60.0
+    /// How long lines on disk wait for others to fill their batch, in seconds. A request costs far more than a line.
+    private static let gatherTime = 0.01
     /// How many lines are read from the backlog at a time.
     private static let readLines = 1_000
     /// The maximum bytes in one batch, unless a single line is larger.
@@ -98,10 +101,7 @@ final class Exporter: @unchecked Sendable {
 
     private func wake() {
         if isCalled.exchange(true, ordering: .acquiringAndReleasing) { return }
-        loop.execute { [self] in
-            isCalled.store(false, ordering: .releasing)
-            if case .idle = phase { work() }
-        }
+        loop.execute { [self] in if case .idle = phase { gather() } }
     }
 
     /// The sink was closed. The lines stay for the next sink with this name.
@@ -143,8 +143,16 @@ final class Exporter: @unchecked Sendable {
 
     private var now: Double { Duration(NIODeadline.now() - .distantPast).inSeconds }
 
+    /// Feeds do not wait, because their receivers act on the changes.
+    private func gather() {
+        let state = delivery.state
+        let hasRoom = state.waiting < pace.lines && state.waitingBytes < Self.batchBytes
+        if !delivery.isVolatile, state.waiting > 0, hasRoom { rest(Self.gatherTime) } else { work() }
+    }
+
     private func work() {
         loop.assertInEventLoop()
+        isCalled.store(false, ordering: .releasing)
         guard let transport, writeDeadLetters() else { return }
         var readFailure: SinkError?
         do throws(SinkError) { try fillWindow() } catch { readFailure = error }
@@ -191,7 +199,7 @@ final class Exporter: @unchecked Sendable {
         if case .giveUp(let reason) = step { window.giveUp(reason) }
         release()
         guard writeDeadLetters() else { return }
-        if case .wait(let seconds) = step { rest(seconds) } else { work() }
+        if case .wait(let seconds) = step { rest(seconds) } else { gather() }
     }
 
     private var problem: String? { pace.problem == nil ? nil : summary }
