@@ -52,44 +52,24 @@ package struct LeaseKeys: Equatable, Sendable {
     }
 }
 
-extension StateMachine {
-    /// The keys of a lease as of the last applied entry; nil when the lease does not exist.
-    package func leaseKeys(_ id: Int64, for user: String = "", _ detail: LeaseKeys.Detail) -> LeaseKeys? {
-        guard let lease = lessor.lease(id) else { return nil }
-        let attached = LeaseKeys.List(lease.keys, detail, bounds: lease.findBounds)
+extension LeaseKeys {
+    fileprivate init(of lease: Lease, for user: String, _ detail: Detail, at revision: Int64) {
+        let attached = List(lease.keys, detail, bounds: lease.findBounds)
         var guarded = attached
         if lease.isShared || detail == .count {
             // Nobody can extend or end a shared lease, so its keys need no protection.
-            guarded = LeaseKeys.List()
+            guarded = List()
         } else if !lease.scriptKeys.groups.isEmpty {
             let keys = lease.guardedKeys(for: AuthName(user))
-            guarded = LeaseKeys.List(keys, detail) { _ in KeyBounds(keys) }
+            guarded = List(keys, detail) { _ in KeyBounds(keys) }
         }
-        return LeaseKeys(attached: attached, guarded: guarded, revision: store.currentRevision, owner: lease.owner.text)
+        self.init(attached: attached, guarded: guarded, revision: revision, owner: lease.owner.text)
     }
 }
 
-/// The first and the last key of a set, as it changes.
-struct KeyBounds {
-    private var first: [UInt8]
-    private var last: [UInt8]
-    /// False once one of the two has left the set. The other keys still lie between them.
-    private(set) var areExact = true
-
-    /// Nil for an empty set.
-    init?(_ keys: Set<HashedKey>) {
-        guard let some = keys.first?.bytes else { return nil }
-        first = some
-        last = some
-        for key in keys { add(key.bytes) }
+extension StateMachine {
+    /// The keys of a lease as of the last applied entry; nil when the lease does not exist.
+    package func leaseKeys(_ id: Int64, for user: String = "", _ detail: LeaseKeys.Detail) -> LeaseKeys? {
+        lessor.lease(id).map { LeaseKeys(of: $0, for: user, detail, at: store.currentRevision) }
     }
-
-    var keys: [[UInt8]] { [first, last] }
-
-    mutating func add(_ key: [UInt8]) {
-        if key.precedes(first) { first = key }
-        if last.precedes(key) { last = key }
-    }
-
-    mutating func remove(_ key: [UInt8]) { if key == first || key == last { areExact = false } }
 }

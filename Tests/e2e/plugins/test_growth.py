@@ -7,7 +7,8 @@ rounds, and the limits are far from what quadratic work would need.
 import time
 
 import pytest
-from harness import ROOT, Server, compare, eventually, failure, put_op
+
+from harness import ROOT, Server, compare, eventually, failure, moonctl_binary, put_op, run
 from plugin_files import Plugins
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.release_speed, pytest.mark.timeout(180)]
@@ -106,6 +107,22 @@ def test_an_indexed_transaction_is_linear_in_its_operations(start):
 
     assert cost(800) < 3 * cost(40)
     assert client.prefix(b"/by/1/", count_only=True).count > 3200
+
+
+def test_a_rule_that_counts_is_linear_in_the_leased_puts_of_a_transaction(start, tmp_path):
+    member = start("", "--max-txn-ops", "1000")
+    (tmp_path / "quota.lua").write_text(
+        'rule.validate("/a/", function() if kv.count{ prefix = "/a/" } > 1600 then return false, "too many" end end)')
+    run([moonctl_binary(), "--endpoints", member.address, "plugin", "apply", tmp_path / "quota.lua"])
+    client = member.client()
+    lease = client.grant(600).ID
+    puts = [put_op(b"/a/%d" % number, lease=lease) for number in range(1600)]
+
+    def cost(size):
+        return cpu_seconds(member, lambda: [client.txn([], puts[first:first + size]) for first in range(0, len(puts), size)])
+
+    assert cost(400) < 3 * cost(20)
+    assert "too many" in failure(client.put, b"/a/more", lease=lease)[1]
 
 
 def test_a_permission_costs_about_the_same_in_a_large_role(start):

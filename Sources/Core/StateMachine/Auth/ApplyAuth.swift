@@ -34,11 +34,7 @@ extension StateMachine {
             kind)
         let before = mayTakePermissions ? auth : nil
         let change = try auth.apply(kind, body, at: featureLevel)
-        if let before, let change {
-            // A grant takes nothing away unless it replaces a permission.
-            let counts = [before, auth].map { $0.roles[change.name]?.permissions.count ?? 0 }
-            if kind != .roleGrantPermission || counts[1] <= counts[0] { disownLeases(lostSince: before) }
-        }
+        if let before, change?.onlyAdds(to: before, giving: auth) == false { disownLeases(lostSince: before) }
         // A new user of the same name is a different user.
         if let change, kind == .userDelete { lessor.disown { $0.owner == change.name } }
         return ApplyResult(

@@ -45,8 +45,6 @@ package final class LoadedPlugin: @unchecked Sendable {
 
     /// The hooks that run: none in mode `off`, and none that `init` skipped.
     package private(set) var hooks: HookSet
-    /// Set by `hook.lease_ranges`, during the check of a set.
-    var acceptsLeaseRanges = false { willSet { owner.assertCurrent() } }
     /// The hooks that `hook.skip` accepts. Only the binding decides whether a plugin checks credentials or writes
     /// records.
     static let skippable: HookSet = [.authz, .admitMutate, .admitValidate]

@@ -18,4 +18,11 @@ extension HostFunction {
         return Definition(
             "rule", name, [.load, .initialize], [.init("prefix", "string"), .init("fn", function)], summary)
     }
+
+    /// With it, a rule asks about the author of a change.
+    var definitionOfMayWrite: Definition {
+        Definition(
+            ":id", "may_write", .tracking, [.init("key", "string")], returns: ["boolean"], needs: .kvRead,
+            "Whether the caller's roles and the `authz` hooks would allow a put of this key.")
+    }
 }

@@ -51,10 +51,7 @@ extension HostFunction {
         case .logWarn: Self.log("warn")
         case .logError: Self.log("error")
         case .ruleValidate, .ruleMutate, .ruleObserve, .declare, .ruleRead, .ruleEdit: definitionOfRule
-        case .identityMayWrite:
-            Definition(
-                ":id", "may_write", .tracking, [.init("key", "string")], returns: ["boolean"], needs: .kvRead,
-                "Whether the caller's roles and the `authz` hooks would allow a put of this key.")
+        case .identityMayWrite: definitionOfMayWrite
         case .hookSkip, .hookPure, .hookLeaseRanges, .hookCertificates, .hookRecords, .hookChanges, .hookOldValues:
             definitionOfHookOption
         case .hookClusterRoles, .hookMistake, .hookCheckPrefix, .hookCheckPattern: definitionOfCheck

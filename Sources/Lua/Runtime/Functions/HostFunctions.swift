@@ -112,7 +112,7 @@ final class HostFunctions {
                 throw HostError("name must be \"authz\" or \"admit_validate\"")
             }
             moonraft_vm_remember(call.vm, hook.rawValue)
-        case .hookLeaseRanges: if context.isCheck { context.plugin.acceptsLeaseRanges = true }
+        case .hookLeaseRanges: context.plugin.credentials.acceptsLeaseRanges.store(true, ordering: .relaxed)
         case .hookOldValues: changes.wantsOldValues = true
         case .hookRecords: try records.writeRecord(call)
         case .hookChanges: throw HostError("hook.changes takes the place of on_event; it cannot be called")

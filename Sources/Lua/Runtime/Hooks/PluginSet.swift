@@ -297,7 +297,9 @@ package final class PluginSet: Sendable {
     }
 
     /// Whether all `authz` hooks have called `hook.lease_ranges`.
-    package var acceptsLeaseRanges: Bool { plugins.allSatisfy { $0.acceptsLeaseRanges || !$0.hooks.contains(.authz) } }
+    package var acceptsLeaseRanges: Bool {
+        plugins.allSatisfy { !$0.hooks.contains(.authz) || $0.credentials.acceptsLeaseRanges.load(ordering: .relaxed) }
+    }
 
     /// Whether a client has the user name of a plugin's timers, for which policies make exceptions.
     package func isMistakenForTimer(_ identity: PluginIdentity) -> Bool {

@@ -7,6 +7,7 @@ final class RequestWrites {
     struct Question: Hashable {
         let interval: KeyInterval
         let countsBytes: Bool
+        let isUntracked: Bool
     }
 
     private var ops: [PluginOp]

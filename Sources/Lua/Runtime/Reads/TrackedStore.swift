@@ -37,8 +37,8 @@ struct TrackedStore {
     var ownWrites: [PluginOp] = [] { didSet { ownIndex = nil } }
     /// Nil if there are few of them.
     var ownIndex: WriteIndex?
-    /// False if its compares could have another result than those of the hook's other reads, or would not be tracked.
-    var sharesBranches = true
+    /// Whether it comes from ``untracked``. Its results must not stand in for those of the hook's other reads.
+    var isUntracked = false
 
     var revision: Int64 { reads?.revision ?? store.revision }
 
@@ -47,7 +47,7 @@ struct TrackedStore {
         var store = self
         store.reader = nil
         store.pending = nil
-        store.sharesBranches = false
+        store.isUntracked = true
         return store
     }
 
@@ -207,22 +207,37 @@ struct TrackedStore {
     /// Nil unless a rule asks, and the request writes there.
     private func totalAfterRequest(_ interval: KeyInterval, countsBytes: Bool) throws(Failure) -> LiveTotal? {
         guard let requestWrites else { return nil }
-        let question = RequestWrites.Question(interval: interval, countsBytes: countsBytes)
-        let isCommon = ownWrites.isEmpty && reader != nil
-        if isCommon, let known = requestWrites.totals[question] { return known }
-        let overlay = try overlay(of: interval, isOneKey: false)
-        if overlay.isEmpty { return nil }
-        var total = LiveTotal()
+        // The own writes change from one call of a rule to the next, but the total below them is found once.
+        let question = RequestWrites.Question(interval: interval, countsBytes: countsBytes, isUntracked: isUntracked)
+        var layer = self
+        var below = self
+        if ownWrites.isEmpty {
+            if let known = requestWrites.totals[question] { return known }
+            below.requestWrites = nil
+        } else {
+            layer.requestWrites = nil
+            below.ownWrites = []
+        }
+        let overlay = try layer.overlay(of: interval, isOneKey: false)
+        if overlay.isEmpty { return try below.totalAfterRequest(interval, countsBytes: countsBytes) }
+        let total = try below.total(of: interval, under: overlay, countsBytes: countsBytes)
+        if ownWrites.isEmpty { requestWrites.totals[question] = total }
+        return total
+    }
+
+    private func total(of interval: KeyInterval, under overlay: Overlay, countsBytes: Bool) throws(Failure) -> LiveTotal
+    {
+        var sum = LiveTotal()
         func add(_ sign: Int, range: KeyInterval) throws(Failure) {
             let key = range.from
             let end = range.rangeEnd
-            let part = try countsBytes ? totalBefore(key, end) : LiveTotal(keys: countBefore(key, end, limit: .max))
-            total.keys += sign * part.keys
-            total.bytes += sign * part.bytes
+            let part = try countsBytes ? total(key, end) : LiveTotal(keys: count(key, end, limit: .max))
+            sum.keys += sign * part.keys
+            sum.bytes += sign * part.bytes
         }
         func add(_ sign: Int, pair: PluginKeyValue) {
-            total.keys += sign
-            total.bytes += sign * (pair.key.count + pair.value.count)
+            sum.keys += sign
+            sum.bytes += sign * (pair.key.count + pair.value.count)
         }
         try add(1, range: interval)
         let gone = overlay.deletedRanges.compactMap(interval.intersection)
@@ -230,10 +245,9 @@ struct TrackedStore {
         for (key, new) in overlay.pairs {
             if let new { add(1, pair: new) }
             if gone.contains(where: { $0.contains(key) }) { continue }
-            for old in try before(key, [], limit: 1, keysOnly: !countsBytes, maxBytes: .max).keys { add(-1, pair: old) }
+            for old in try range(key, [], limit: 1, keysOnly: !countsBytes, maxBytes: .max).keys { add(-1, pair: old) }
         }
-        if isCommon { requestWrites.totals[question] = total }
-        return total
+        return sum
     }
 
     private func countBefore(_ key: [UInt8], _ end: [UInt8], limit: Int) throws(Failure) -> Int {
@@ -264,7 +278,7 @@ struct TrackedStore {
     /// Whether the operation with this path runs. The compares on its way become reads of the script.
     func runs(_ path: String) throws(Failure) -> Bool {
         guard let branch = OperationIndex.parent(of: path) else { return true }
-        if sharesBranches, let known = operations.branches[branch] { return known }
+        if !isUntracked, let known = operations.branches[branch] { return known }
         let transaction = OperationIndex.parent(of: branch) ?? ""
         var result = try runs(transaction)
         if result, !branch.hasSuffix("compare") {
@@ -274,7 +288,7 @@ struct TrackedStore {
             }
             result = succeeds == branch.hasSuffix("success")
         }
-        if sharesBranches { operations.branches[branch] = result }
+        if !isUntracked { operations.branches[branch] = result }
         return result
     }
 

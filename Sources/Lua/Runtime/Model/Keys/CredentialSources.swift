@@ -1,7 +1,7 @@
 import MoonraftCryptography
 import Synchronization
 
-/// What the `init` hook of a binding has declared about credentials. Its VMs share this, so each key set is read once.
+/// What the `init` hook of a binding has declared about credentials and access. Its VMs share this, so each key set is read once.
 final class CredentialSources: Sendable {
     static let maxKeySets = 64
 
@@ -9,6 +9,8 @@ final class CredentialSources: Sendable {
     let acceptsCertificates = Atomic(false)
     /// Set by `hook.cluster_roles`.
     let reliesOnRoles = Atomic(false)
+    /// Set by `hook.lease_ranges`.
+    let acceptsLeaseRanges = Atomic(false)
     private let followed = Mutex([FollowedKeys]())
     /// The issuers of the binding that this one replaces. Files are read again, so that a reload checks them.
     private let inherited: [FollowedKeys]
