@@ -206,7 +206,7 @@ rules = [{ level = "metadata", rpcs = ["call"] }, { level = "none", prefixes = [
 def test_a_rebuilt_record_has_no_value_that_may_come_from_a_secret(start, tmp_path):
     member = start(AUDIT + 'level = "full"', 'secret-prefixes = ["/secret/"]')
     (tmp_path / "render.lua").write_text(
-        'rule.mutate("/render", function(change) change.new.value = kv.get("/secret/db").value:upper() end)')
+        'rule.mutate("/render", function(change) if change.new then change.new.value = kv.get("/secret/db").value:upper() end end)')
     ctl(member, "plugin", "apply", tmp_path / "render.lua")
     ctl(member, "put", "/secret/db", "hunter-two")
     ctl(member, "put", "/render", "x")
@@ -222,14 +222,16 @@ def test_a_rebuilt_record_has_no_value_that_may_come_from_a_secret(start, tmp_pa
 def test_a_record_is_rebuilt_although_its_level_depends_on_roles(start, selection, has_keys):
     member = start(f"""[[plugin]]
 name = "auth"
-config = {{ default = "allow", anonymous = "allow", tokens = [{{ user = "tina", roles = ["dev"], secret = "the long token of tina" }}] }}
+config.tokens = [{{ user = "tina", roles = ["dev"], secret = "the long token of tina" }}]
+config.rules = [{{ prefix = "", access = "readwrite", users = ["tina"] }}]
 [[plugin]]
 name = "audit-log"
 {selection}""")
     with member.client(metadata=[("token", "the long token of tina")]) as client:
         client.put(b"/key")
     lose_the_audit_files(member)
-    assert [(record["user"], "ops" in record) for record in audit(member, "--rpc=put")[0]] == [("tina", has_keys)]
+    records, _ = audit(member, "--rpc=put", "--auth-jwt-token", "the long token of tina")
+    assert [(record["user"], "ops" in record) for record in records] == [("tina", has_keys)]
 
 
 @pytest.mark.parametrize("case", ["follower", "leader", "the others restart"])
