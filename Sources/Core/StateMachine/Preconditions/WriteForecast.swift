@@ -20,47 +20,61 @@ struct WriteForecast {
     private var deleted: [KeyInterval] = []
     /// In any order, each key once.
     private var puts: [Put] = []
-    /// How many of them are the command's own. It puts no key twice.
-    private var ownPuts = 0
+    /// Where each key is in `puts`.
+    private var positions: [HashedKey: Int] = [:]
 
     mutating func put(_ request: PutRequestView, keepsValue: Bool) {
-        ownPuts += 1
-        puts.append(
+        add(
             Put(
                 key: request.key.array, valueLength: request.ignoreValue ? nil : request.value.count,
                 lease: request.ignoreLease ? nil : request.lease,
                 value: keepsValue && !request.ignoreValue ? request.value.array : nil))
     }
 
-    /// Adds the put of a plugin. These come last, each key once.
+    /// Adds the put of a plugin. These come last.
     mutating func put(_ write: AddedWrite) {
-        let put = Put(key: write.key, valueLength: write.value?.count, lease: write.lease, value: write.value)
-        if let same = puts.prefix(ownPuts).firstIndex(where: { $0.key == write.key }) {
-            puts[same] = put
-        } else {
-            puts.append(put)
-        }
+        add(Put(key: write.key, valueLength: write.value?.count, lease: write.lease, value: write.value))
+    }
+
+    private mutating func add(_ put: Put) {
+        remove(put.key)
+        positions[HashedKey(bytes: put.key)] = puts.count
+        puts.append(put)
+    }
+
+    private mutating func remove(_ key: [UInt8]) {
+        guard let position = positions.removeValue(forKey: HashedKey(bytes: key)), let last = puts.popLast(),
+            position < puts.count
+        else { return }
+        puts[position] = last
+        positions[HashedKey(bytes: last.key)] = position
     }
 
     /// Deletes what exists at this point of the command, also its own puts.
     mutating func delete(_ key: [UInt8], _ rangeEnd: [UInt8]) {
         let span = KeyInterval(key, rangeEnd)
         if span.isEmpty { return }
-        if !puts.isEmpty { puts.removeAll { span.contains($0.key) } }
+        let gone = rangeEnd.isEmpty ? [key] : puts.compactMap { span.contains($0.key) ? $0.key : nil }
+        for key in gone { remove(key) }
         deleted.append(span)
+    }
+
+    /// Call ``settle()`` first.
+    private func isDeleted(_ key: [UInt8]) -> Bool {
+        deleted[..<deleted.partitionPoint { !key.precedes($0.from) }].last?.contains(key) == true
     }
 
     /// Joins overlapping deletes. Call it after the last operation.
     mutating func settle() {
         guard deleted.count > 1 else { return }
-        deleted.sort { $0.from.lexicographicallyPrecedes($1.from) }
+        deleted.sort { $0.from.precedes($1.from) }
         var joined: [KeyInterval] = []
         for span in deleted {
-            guard let last = joined.last, last.to.map({ !$0.lexicographicallyPrecedes(span.from) }) ?? true else {
+            guard let last = joined.last, last.to.map({ !$0.precedes(span.from) }) ?? true else {
                 joined.append(span)
                 continue
             }
-            if let end = last.to, span.to.map({ end.lexicographicallyPrecedes($0) }) ?? true {
+            if let end = last.to, span.to.map({ end.precedes($0) }) ?? true {
                 joined[joined.count - 1].to = span.to
             }
         }
@@ -74,9 +88,9 @@ struct WriteForecast {
         let from = [UInt8](key)
         let to = KeyRange.isOpenEnd(rangeEnd) ? nil : rangeEnd.isEmpty ? from + [0] : [UInt8](rangeEnd)
         return deleted.reduce(LiveTotal()) { total, span in
-            let start = span.from.lexicographicallyPrecedes(from) ? from : span.from
+            let start = span.from.precedes(from) ? from : span.from
             var end = span.to
-            if let to, end.map({ to.lexicographicallyPrecedes($0) }) ?? true { end = to }
+            if let to, end.map({ to.precedes($0) }) ?? true { end = to }
             return total &+ Self.total(of: store, start, end ?? [0])
         }
     }
@@ -91,7 +105,7 @@ struct WriteForecast {
             put.key.withUnsafeBytes { name in
                 guard KeyRange.contains(name, from: key, rangeEnd: rangeEnd) else { return }
                 var length = put.valueLength ?? 0
-                if let old = store.metadata(inTransaction: name), !deleted.contains(where: { $0.contains(put.key) }) {
+                if let old = store.metadata(inTransaction: name), !isDeleted(put.key) {
                     let oldLength = old.valueLength(keyLength: name.count)
                     after &-= LiveTotal(keys: 1, bytes: name.count + oldLength)
                     if put.valueLength == nil { length = oldLength }
@@ -117,10 +131,9 @@ struct WriteForecast {
     /// Whether a compare holds after these writes. The forecast must have the puts of its range and no others.
     func holds(_ compare: CompareView, on machine: StateMachine) -> Bool {
         var results = puts.map { holds(compare, after: $0, on: machine) }
-        let written = Set(puts.map(\.key))
         machine.store.metadataInRange(key: compare.key, rangeEnd: compare.rangeEnd) { key, metadata in
             let key = key.array
-            if written.contains(key) || deleted.contains(where: { $0.contains(key) }) { return true }
+            if positions[HashedKey(bytes: key)] != nil || isDeleted(key) { return true }
             results.append(machine.holds(compare, metadata))
             return results.last == true
         }
@@ -128,7 +141,7 @@ struct WriteForecast {
     }
 
     private func holds(_ compare: CompareView, after put: Put, on machine: StateMachine) -> Bool {
-        let isNew = deleted.contains { $0.contains(put.key) }
+        let isNew = isDeleted(put.key)
         let old = isNew ? nil : put.key.withUnsafeBytes { machine.store.metadata(inTransaction: $0) }
         var record = KeyValueView()
         record.modRevision = machine.store.currentRevision &+ 1
