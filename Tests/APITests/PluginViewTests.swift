@@ -255,7 +255,7 @@ import Testing
 
     /// The lease could be granted, with keys that no plugin has seen, before the request is applied.
     @Test func aLeaseThatPluginsDidNotFindCannotBeUsed() throws {
-        var response = RequestLeases(.put)
+        var response = RequestLeases(.put, .keys(atMost: PluginRequest.maxLeaseKeys))
         for (id, keys) in [(Int64(1), [[UInt8(1)]]), (2, [[2], [3]])] {
             let list = LeaseKeys.List(count: keys.count, keys: keys)
             response.add(id, LeaseKeys(attached: list, guarded: list, revision: 1))
@@ -270,7 +270,7 @@ import Testing
             let sealed = try message.withUnsafeBytes { try response.replacingUnknownLeases(request, $0) }
             #expect(sealed == Encoded.put("k", lease: used))
         }
-        var revocation = RequestLeases(.leaseRevoke)
+        var revocation = RequestLeases(.leaseRevoke, .keys(atMost: PluginRequest.maxLeaseKeys))
         revocation.add(3, nil)
         var request = try seen(.leaseRevoke, Encoded.id(3))
         revocation.attachGuardedKeys(to: &request)

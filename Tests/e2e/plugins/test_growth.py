@@ -93,6 +93,17 @@ def test_the_range_of_a_lease_decides_only_if_it_is_allowed(start):
         ann.put(b"/a/3", lease=lease)
 
 
+def test_a_large_lease_in_two_prefixes_can_be_used_by_whoever_may_write_both(start):
+    member = start(AUTH)
+    ann, bob = as_user(member, "ann"), as_user(member, "bob")
+    lease = ann.grant(600).ID
+    call_all(ann, "KV.Put", [{"key": b"/a/%d" % number, "lease": lease} for number in range(5000)])
+    ann.put(b"/c/1", lease=lease)
+    ann.put(b"/c/2", lease=lease)
+    assert ann.keep_alive(lease)[0].TTL == 600
+    assert failure(bob.put, b"/a/b", lease=lease)[0] == "PERMISSION_DENIED"
+
+
 def test_an_indexed_transaction_is_linear_in_its_operations(start):
     member = start(INDEX, "--max-txn-ops", "1000")
     client = member.client()

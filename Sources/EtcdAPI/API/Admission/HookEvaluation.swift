@@ -104,10 +104,12 @@ final class HookEvaluation {
 
     /// Only `authz` sees the keys of a lease that does not end, so other requests do not pay for them.
     func leaseDetail(needsEachKey: Bool) -> LeaseKeys.Detail {
-        let each = LeaseKeys.Detail.keys(atMost: request.maxShownLeaseKeys)
-        if request.endsLease || needsEachKey { return each }
+        let shown = LeaseKeys.Detail.keys(atMost: request.maxShownLeaseKeys)
+        if request.endsLease { return shown }
+        // The range has been rejected, and the lease would expire although its holder may write all its keys.
+        if needsEachKey && chain.set.acceptsLeaseRanges { return .keys(atMost: PluginRequest.maxEndingKeys) }
         guard chain.set.selects(request.rpc).contains(.authz) else { return .count }
-        return chain.set.acceptsLeaseRanges ? .bounds : each
+        return chain.set.acceptsLeaseRanges ? .bounds : shown
     }
 
     var leaseIDs: [Int64] { RequestLeases.ids(in: request) }

@@ -43,7 +43,8 @@ struct RequestLeases {
     func attachGuardedKeys(to request: inout PluginRequest) {
         if !unknown.isEmpty && request.endsLease { return }
         let lists = found.sorted { $0.key < $1.key }.map(\.value.guarded)
-        request.attach(leaseKeys: lists.flatMap(\.keys), count: lists.reduce(0) { $0 + $1.count })
+        let limit: Int? = if case .keys(let limit) = detail { limit } else { nil }
+        request.attach(leaseKeys: lists.flatMap(\.keys), count: lists.reduce(0) { $0 + $1.count }, atMost: limit)
     }
 
     /// Replaces these keys by what the other hooks see: the keys that the request deletes, or else only their number.

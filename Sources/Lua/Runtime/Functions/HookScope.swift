@@ -114,13 +114,14 @@ package final class HookScope {
 
     private func show(_ request: PluginRequest) {
         RequestField.show(request, in: view)
-        extraBytes =
-            request.endsLease ? min(request.ops.count * Self.bytesForEachEndingKey, Self.maxBytesForEndingKeys) : 0
+        let hasAllKeys =
+            request.endsLease || (request.ops.count > PluginRequest.maxLeaseKeys && request.ops.last?.kind == .leaseKey)
+        extraBytes = hasAllKeys ? min(request.ops.count * Self.bytesForEachEndingKey, Self.maxBytesForEndingKeys) : 0
         show(request.ops)
     }
 
     /// What each key of an ending lease adds to the size from which the budgets follow. A script must be able to read all of
-    /// them, because nobody can make a lease end in parts.
+    /// them, because nobody can make a lease end in parts. The same holds for `authz` after it has rejected their range.
     private static let bytesForEachEndingKey = 2048
     /// Keeps the time of one call below the five seconds for which an expiry may wait.
     private static let maxBytesForEndingKeys = 32 << 20

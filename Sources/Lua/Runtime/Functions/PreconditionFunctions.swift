@@ -66,7 +66,7 @@ enum PreconditionFunctions {
         // A hook often sets the same precondition for several operations.
         if scope.notes.preconditions.contains(precondition) { return }
         guard scope.state.required.count + scope.notes.preconditions.count < Precondition.maxCount else {
-            throw HostError("a request has at most \(Precondition.maxCount) requirements")
+            throw scope.refuse("a request has at most \(Precondition.maxCount) requirements")
         }
         let earlierBytes = scope.state.required.reduce(0) { $0 + $1.precondition.bytes }
         let bytes = scope.notes.preconditions.reduce(earlierBytes + precondition.bytes) { $0 + $1.bytes }

@@ -199,10 +199,11 @@ package struct PluginRequest: Sendable, Equatable {
     /// - Parameters:
     ///   - keys: must include the first and the last key.
     ///   - count: the number of keys, if `keys` does not have all of them.
-    package mutating func attach(leaseKeys keys: [[UInt8]], count: Int? = nil) {
+    ///   - limit: in place of ``maxShownLeaseKeys``.
+    package mutating func attach(leaseKeys keys: [[UInt8]], count: Int? = nil, atMost limit: Int? = nil) {
         let kind = endsLease ? PluginOp.Kind.deleteRange : .leaseKey
         leaseKeys = count ?? keys.count
-        if keys.count == leaseKeys && keys.count <= maxShownLeaseKeys {
+        if keys.count == leaseKeys && keys.count <= limit ?? maxShownLeaseKeys {
             ops += keys.map { PluginOp(kind: kind, key: $0) }
         } else if let first = keys.min(by: { $0.lexicographicallyPrecedes($1) }),
             let last = keys.max(by: { $0.lexicographicallyPrecedes($1) })

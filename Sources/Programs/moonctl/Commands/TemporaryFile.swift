@@ -8,7 +8,9 @@ extension DiskFile {
         var bytes = Array(path.utf8CString)
         let descriptor = mkstemp(&bytes)
         guard descriptor >= 0 else {
-            throw CommandError(.error, "cannot create \(path): \(String(cString: strerror(errno)))")
+            throw CommandError(
+                .error, "cannot create \(path): \(String(cString: strerror(errno)))",
+                hint: "TMPDIR chooses its directory.")
         }
         unlink(bytes)
         return DiskFile(descriptor: descriptor, path: path)
