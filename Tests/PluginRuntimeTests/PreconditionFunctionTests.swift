@@ -76,7 +76,8 @@ import Testing
         let many = "for i = 1, 1000 do req:require{ key = '/a', exists = false, text = 'no' } end"
         #expect(try rejection(many) == nil)
         let different = "for i = 1, 257 do req:require{ key = '/a' .. i, exists = false, text = 'no' } end"
-        #expect(try rejection(different) == .deny(code: .failedPrecondition, text: Self.failed))
+        let text = Self.failed + ": a request has at most 256 requirements"
+        #expect(try rejection(different) == .deny(code: .failedPrecondition, text: text))
     }
 
     private static let failed = "plugin p: policy could not be evaluated"
