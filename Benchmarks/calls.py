@@ -70,7 +70,8 @@ class Connection:
 
     def head(self, method):
         if method not in self.heads:
-            headers = {":method": "POST", ":scheme": "http", ":path": "/etcdserverpb." + method, ":authority": "localhost",
+            path = method if method.startswith("/") else "/etcdserverpb." + method
+            headers = {":method": "POST", ":scheme": "http", ":path": path, ":authority": "localhost",
                        "content-type": "application/grpc", "te": "trailers"}
             self.heads[method] = b"".join(b"\0%c%s%c%s" % (len(name), name.encode(), len(value), value.encode())
                                           for name, value in headers.items())

@@ -3,7 +3,7 @@
 
     script_peers.py bin/moonraft [--valkey valkey-server] [--rounds N]
 
-Both servers sync each write, and have 50 calls in flight.
+Both servers sync each write, and get 50 calls at a time.
 """
 
 import argparse
@@ -21,8 +21,7 @@ from pathlib import Path
 
 import redis
 import scripted
-from calls import field
-from client import Client, put
+from calls import field, put
 from compare import number, row
 from redis.backoff import ConstantBackoff
 from redis.retry import Retry
@@ -104,22 +103,23 @@ def measure_moonraft(command: str, port: int) -> dict[str, float]:
         (package / "init.lua").write_text(PLUGIN)
         (package / "plugin.toml").write_text(MANIFEST)
         with Cluster(command, port, moonraft_flags=flags) as cluster:
-            client = Client(cluster)
-            client.fill(ACCOUNTS, b"1000")
-            procedure = client.method("/moonraftpb.Procedures/Call")
+            connection = cluster.connect()
 
             def cpu() -> float:
                 cluster.settle()
                 return cluster.cpu()
 
-            def call(messages: list[bytes]) -> None:
-                for first in range(0, len(messages), 50):
-                    for future in [procedure.future(each, **client.options) for each in messages[first:first + 50]]:
-                        future.result()
+            def call(calls: list[tuple[str, bytes]]) -> None:
+                for first in range(0, len(calls), 50):
+                    for method, message in calls[first:first + 50]:
+                        connection.start(method, message)
+                    connection.wait()
 
-            found = {"put": microseconds_each(cpu, lambda puts: client.calls("KV/Put", puts, 50), [put(*pair) for pair in DOCUMENTS])}
+            call([("KV/Put", put(account, b"1000")) for account in ACCOUNTS])
+            found = {"put": microseconds_each(cpu, call, [("KV/Put", put(*pair)) for pair in DOCUMENTS])}
             for name in CALLS:
-                found[name] = microseconds_each(cpu, call, [field(1, b"bank/" + name.encode()) + field(2, each) for each in orders(name)])
+                messages = [field(1, b"bank/" + name.encode()) + field(2, each) for each in orders(name)]
+                found[name] = microseconds_each(cpu, call, [("/moonraftpb.Procedures/Call", each) for each in messages])
             return found
 
 
