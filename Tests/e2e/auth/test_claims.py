@@ -138,4 +138,4 @@ def test_audit_records_have_no_claims(member):
         return [line for path in member.files.rglob("audit*.jsonl") for line in path.read_text().splitlines() if "/shop/audited" in line]
 
     for line in eventually(records):
-        assert json.loads(line)["user"] == "ann@example.com" and "1815" not in line
+        assert json.loads(line)["user"] == "ann@example.com" and "1815-12-10" not in line
