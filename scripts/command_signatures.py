@@ -47,7 +47,8 @@ def leaves(group, path=()):
 
 
 def table(moonctl):
-    root = json.loads(subprocess.check_output([moonctl, "--experimental-dump-help"]))["command"]
+    # Under this name, the program has all its commands.
+    root = json.loads(subprocess.check_output(["etcdctl", "--experimental-dump-help"], executable=moonctl))["command"]
     rows = [row(path, command, set(flags(root))) for path, command in [((), root), *leaves(root)] if path != ("help",)]
     return START + "".join(rows) + "    ]\n}\n"
 
