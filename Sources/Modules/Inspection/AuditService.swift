@@ -37,10 +37,13 @@ struct AuditService: Sendable {
             let parts = reports.map { (rows: AuditView.rows($0.records.map { Array($0.utf8) }), more: $0.more) }
             let gaps = absentees(members) + reports.flatMap(\.problems)
             let (response, since) = merged(parts, gaps, for: wanted)
+            // A rebuilt record can have an earlier time than the start of its gap. The history's search allows for that.
+            var withoutEnd = wanted
+            withoutEnd.until = ""
             guard let set = member.plugins?.holder.current,
                 let history = HistoryAudit(
                     query, limit: wanted.requestLimit, since: since,
-                    gaps: gaps.filter { wanted.lacks($0, since: since) })
+                    gaps: gaps.filter { withoutEnd.lacks($0, since: since) })
             else { return respond(request, response) }
             member.api.rangeThread.read(request.context, for: request.call.flow) { [node = member.node] _, reader in
                 history.search(node, set, reader: reader)

@@ -201,6 +201,9 @@ rules = [{ level = "metadata", rpcs = ["call"] }, { level = "none", prefixes = [
     originals = eventually(lambda: len(found := shown()) == 6 and found)
     lose_the_audit_files(member)
     assert shown() == [(*original[:3], True) for original in originals]
+    # These records usually have earlier times than the first record of the member, because they know only their second.
+    first, second = (record for record in audit(member, "--rpc=put")[0] if record["revision"] in (3, 4))
+    assert audit(member, "--rpc=put", "--until", second["time"])[0] == [first]
 
 
 def test_a_rebuilt_record_has_no_value_that_may_come_from_a_secret(start, tmp_path):
