@@ -3,8 +3,8 @@
 // maintain derived keys run as late as possible. If an expiry or a step of a job adds only derived keys, plugins that
 // write nothing are skipped, so that a policy for clients cannot block the upkeep of an index.
 //
-// A hook cannot wait. If it needs a read index or the response of a provider, it is stopped, and all hooks of the
-// request run again afterwards. Most policies read for few requests, so the others do not pay for a heartbeat round.
+// A hook cannot wait. If it needs a read index or the response of a provider, it is stopped, and runs again from
+// its beginning afterwards. Most policies read for few requests, so the others do not pay for a heartbeat round.
 
 import MoonraftBase
 import MoonraftKVCodec
