@@ -168,4 +168,4 @@ sim-mutations:
 	scripts/planted-bugs.py $(BUGS)
 
 clean:
-	rm -rf .build .build-debug .build-release .build-niossl .build-lint .build-fuzz .build-tsan .build-sim-mutations .build-tools .build-venv .build-venv-release .build-venv-receivers .build-site .build-actionlint .build-etcd-newest .build-package .build-image .build-kubernetes .build-programs .build-old-releases bin dist
+	rm -rf .build .build-debug .build-release .build-niossl .build-lint .build-fuzz .build-tsan .build-sim-mutations .build-tools .build-venv .build-venv-release .build-venv-receivers .build-dependent .build-site .build-actionlint .build-etcd-newest .build-package .build-image .build-kubernetes .build-programs .build-old-releases bin dist

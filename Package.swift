@@ -106,6 +106,9 @@ let package = Package(
         .target(
             name: "CMoonraftBuild",
             path: "Sources/System/CBuild",
+            // SwiftPM copies the bundled plugins beside the server, also in a package that depends on this one. For a Swift
+            // target, it would also generate code that imports all of Foundation and knows the path of the build.
+            resources: [.copy("../../../plugins")],
             cSettings: Context.environment["MOONRAFT_COMMIT_HEADER"].map { [.define("COMMIT_HEADER", to: "\"\($0)\"")] }
         ),
         .target(name: "CMoonraftCrypto", path: "Sources/System/CCrypto", linkerSettings: [.linkedLibrary("crypto")]),

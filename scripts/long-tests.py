@@ -17,8 +17,8 @@ RECORD = ROOT / ".build-long-runs/record.tsv"
 COLUMNS = ["stage", "version", "commit", "result", "seconds"]
 
 #: The stages of `make test-long`. scripts/test.sh defines them.
-LONG = ["unit", "costs", "threads", "short-soak", "availability", "simulation", "examples", "library", "library-on-etcd",
-        "planted-bugs", "model", "upgrades", "slow-end-to-end", "debug-end-to-end"]
+LONG = ["unit", "costs", "threads", "short-soak", "availability", "simulation", "examples", "dependent-package", "library",
+        "library-on-etcd", "planted-bugs", "model", "upgrades", "slow-end-to-end", "debug-end-to-end"]
 COMMANDS = {
     **{stage: ["scripts/test.sh", "--long", stage] for stage in LONG},
     **{stage: ["make", "test-" + stage] for stage in ("kubernetes", "clients", "parity", "programs")},

@@ -84,7 +84,7 @@ def copy_sources(changed):
     """Writes only files that differ, so that the next build compiles only those."""
     wanted = dict(changed)
     listed = subprocess.run(
-        ["git", "ls-files", "--cached", "--others", "--exclude-standard", "Package.swift", "Sources", "Tests"],
+        ["git", "ls-files", "--cached", "--others", "--exclude-standard", "Package.swift", "Sources", "Tests", "plugins"],
         cwd=ROOT, check=True, capture_output=True, text=True)
     for path in [*listed.stdout.splitlines(), "Package.resolved"]:
         if path not in wanted and (ROOT / path).is_file():

@@ -101,7 +101,7 @@ costs() {
 # A long stage builds only what it runs.
 build_for_long_stage() {
     case "$1" in
-        threads | planted-bugs | model) ;;
+        threads | planted-bugs | model | dependent-package) ;;
         unit | debug-end-to-end) scripts/build-debug.sh --build-tests ;;
         library*) scripts/build-debug.sh --build-tests && scripts/build.sh ;;
         simulation) scripts/build.sh moonraft-sim ;;
@@ -118,6 +118,7 @@ long_stage() {
         availability) scripts/torture.sh availability ;;
         simulation) simulate bin/moonraft-sim 2000 ;;
         examples) scripts/test-examples.sh ;;
+        dependent-package) scripts/test-dependent-package.sh ;;
         library) scripts/test-library.sh --faults 600 ;;
         library-on-etcd) library_under_faults_of_etcd ;;
         planted-bugs) scripts/planted-bugs.py ;;

@@ -68,11 +68,16 @@ struct LoadedPlugins {
         return candidates.first { FileManager.default.fileExists(atPath: $0) } ?? directory
     }
 
-    /// Where the bundled plugins are in a package, in an archive or a checkout, and in an image.
+    /// Where the bundled plugins are in a build of SwiftPM, in an installation, in an archive or a checkout, and in an
+    /// image. No path of the build is among them, because anybody might create it on the machine that runs the program.
     private static var bundledDirectories: [String] {
         let program = try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe")
-        let prefix = directory(of: directory(of: program ?? "/usr/bin/moonraft"))
-        return ["\(prefix)/share/moonraft/plugins", "\(prefix)/plugins", "/usr/share/moonraft/plugins"]
+        let bin = directory(of: program ?? "/usr/bin/moonraft")
+        let prefix = directory(of: bin)
+        return [
+            "\(bin)/moonraft_CMoonraftBuild.resources/plugins", "\(prefix)/share/moonraft/plugins",
+            "\(prefix)/plugins", "/usr/share/moonraft/plugins",
+        ]
     }
 
     /// Whether a value in a binding's configuration must not be printed.
