@@ -10,6 +10,7 @@ import sys
 from pathlib import Path
 
 import log_messages
+import reference_pages
 
 ROOT = Path(__file__).resolve().parent.parent
 LINK = re.compile(r"(?<!!)\[[^\]]*\]\(([^)\s]+)\)")
@@ -81,11 +82,15 @@ def check_citations(path):
 
 
 def check_log_lines():
-    """Every line that a log event can become is explained in the source, and the page has those explanations."""
+    """Every line that a log event can become is explained in the source."""
     for source, message in log_messages.unexplained():
         fault(source, f'the log message "{message}" needs a comment "// Meaning: …" above it')
-    if log_messages.PAGE.read_text(encoding="utf-8") != log_messages.current_page():
-        fault(log_messages.PAGE, "the table is outdated; run python3 scripts/log_messages.py")
+
+
+def check_generated_pages():
+    """Tests compare the pages that need a build."""
+    for page in reference_pages.outdated(reference_pages.from_sources()):
+        fault(page, "is outdated; run scripts/reference_pages.py")
 
 
 names = repository_files()
@@ -104,6 +109,7 @@ page_constants = {
 for program in programs:
     check_citations(program)
 check_log_lines()
+check_generated_pages()
 for line in faults:
     print(line)
 print(f"documents: {len(documents)} read, {len(faults)} faults")

@@ -6,8 +6,7 @@ cd "$(dirname "$0")/.."
 scripts/install-deps.sh
 scripts/build-debug.sh --build-tests
 UPDATE_REFERENCE=1 scripts/test-unit.sh 'committed.*(IsTheGeneratedOne|AreTheGeneratedOnes)'
-# Only the server knows the settings of all modules.
-scripts/write-settings.sh "${SWIFT_BUILD_SCRATCH_PATH:-.build-debug}/debug/moonraft"
-python3 scripts/command_signatures.py "${SWIFT_BUILD_SCRATCH_PATH:-.build-debug}/debug/moonctl"
-python3 scripts/log_messages.py
+programs="${SWIFT_BUILD_SCRATCH_PATH:-.build-debug}/debug"
+python3 scripts/command_signatures.py "$programs/moonctl"
+scripts/reference_pages.py --programs "$programs/moonraft" "$programs/moonctl"
 exec python3 scripts/check-docs.py

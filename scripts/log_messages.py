@@ -1,4 +1,4 @@
-"""Writes the table of log messages in docs/operating/reading-the-log.md from comments in the sources.
+"""Makes docs/generated/log-messages.md from comments in the sources.
 
 A comment that begins with `Meaning:` explains the messages of the statement below it:
 
@@ -13,8 +13,13 @@ import re
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-PAGE = ROOT / "docs/operating/reading-the-log.md"
-TABLE = re.compile(r"(?<=<!-- BEGIN messages: `make docs` writes this table from the comments in the sources. -->\n).*(?=<!-- END messages -->)", re.S)
+INTRODUCTION = """\
+# Log messages
+
+`make docs` generates this page from comments in the sources. [Monitoring](../operating/monitoring.md#the-log) describes the format of the log.
+Some messages that explain themselves are left out. The [runbook](runbook.md#a-plugin-fails) covers the failures of hooks, audit records, change feeds and sinks.
+
+"""
 COMMENT = re.compile(r"^ *// Meaning(?: \((.*?)\))?: (.*\n(?: *//.*\n)*)", re.M)
 STRING = re.compile(r'"([^"\n]*)"')
 LEVELS = {"info": "info", "warning": "warn", "error": "error"}
@@ -49,7 +54,7 @@ def rows():
 
 
 def unexplained():
-    """The messages of log events that have no row in the table."""
+    """The messages of log events that the page lacks."""
     explained = {message for names, levels, _ in rows() if levels for message in names}
     for path, text in sources():
         pattern = r"self\.init\(" if path.name == "LogEventLine.swift" else r"CustomLogEvent\("
@@ -59,16 +64,6 @@ def unexplained():
                     yield path, message
 
 
-def current_page():
-    """The page as it should be."""
-    table = "| Message | Level | Meaning |\n|---|---|---|\n"
-    for names, levels, meaning in sorted(rows()):
-        table += "| %s | %s | %s |\n" % (", ".join(f"`{name}`" for name in names), levels, meaning)
-    page, count = TABLE.subn(lambda _: f"\n{table}\n", PAGE.read_text(encoding="utf-8"))
-    if count != 1:
-        raise SystemExit(f"{PAGE} has lost the comments around its table")
-    return page
-
-
-if __name__ == "__main__":
-    PAGE.write_text(current_page(), encoding="utf-8")
+def page() -> str:
+    return INTRODUCTION + "".join(
+        "- %s (%s): %s\n" % (", ".join(f"`{name}`" for name in names), levels, meaning) for names, levels, meaning in sorted(rows()))

@@ -133,8 +133,8 @@ done
 echo "the commands of the tour: $((SECONDS - begun)) s"
 
 say "the crontab line of the documents, by cron"
-line="$(sed -n 's/^    17 \(\* \* \* \* .*snapshot save.*\)/* \1/p' docs/operating/disaster-recovery.md)"
-[ -n "$line" ] || fail "docs/operating/disaster-recovery.md has no crontab line"
+line="$(sed -n 's/^    17 \(\* \* \* \* .*snapshot save.*\)/* \1/p' docs/operating/backups.md)"
+[ -n "$line" ] || fail "docs/operating/backups.md has no crontab line"
 mkdir "$root/backup"
 echo "${line//10.0.0.1/127.0.0.1}" | chroot "$root" crontab -
 here cron

@@ -1,4 +1,4 @@
-// Events for `on_event` hooks (docs/plugins/reference/sinks.md#events), and how far each feed has come.
+// Events for `on_event` hooks (docs/plugins/other-systems.md#events), and how far each feed has come.
 
 import Foundation
 import Logging

@@ -1,4 +1,4 @@
-// Who may make which call (docs/operating/users-and-roles.md), and what ends when a right is taken away.
+// Who may make which call (docs/operating/security.md), and what ends when a right is taken away.
 
 import Foundation
 import MoonraftAPIOptions

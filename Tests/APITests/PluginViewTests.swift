@@ -1,4 +1,4 @@
-// Requests as plugins see them (docs/plugins/reference/hooks.md#requests), and the messages that their changes lead to.
+// Requests as plugins see them (docs/plugins/hooks.md#requests), and the messages that their changes lead to.
 
 import Foundation
 import MoonraftWire

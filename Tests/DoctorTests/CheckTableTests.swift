@@ -15,8 +15,8 @@ let modulesWithChecks: [any Module.Type] = [
 ]
 let testedTable = CheckTable(adding: modulesWithChecks.flatMap { $0.checks })
 
-/// The alerts and the index of the runbook come from the table of checks. With UPDATE_REFERENCE=1 in the environment, the tests
-/// write them (`make docs`).
+/// The alerts and the runbook come from the table of checks. With UPDATE_REFERENCE=1 in the environment, a test writes the
+/// alerts (`make docs`).
 @Suite struct CheckTableTests {
     private let table = testedTable
     private let root = URL(filePath: #filePath).resolvingSymlinksInPath().appending(path: "../../..").standardized
@@ -51,7 +51,7 @@ let testedTable = CheckTable(adding: modulesWithChecks.flatMap { $0.checks })
     @Test func committedAlertsAreTheGeneratedOnes() throws {
         var rules = """
             # Alerts for a Moonraft cluster, for Prometheus' `rule_files`. `runbook_url` leads to what to do about each. Replace
-            # `docs/operating/runbook.md` by an address if your team reads the runbook elsewhere. deploy/README.md shows how to install this file.
+            # `docs/generated/runbook.md` by an address if your team reads the runbook elsewhere. docs/operating/monitoring.md shows how to install this file.
             #
             # `make docs` writes this file from the checks of `moonctl doctor`, in Sources/Modules/Doctor/Checks.
             #
@@ -83,16 +83,15 @@ let testedTable = CheckTable(adding: modulesWithChecks.flatMap { $0.checks })
             """
     }
 
-    @Test func committedIndexOfTheRunbookIsTheGeneratedOne() throws {
-        let rows = table.topics.map { topic in
-            let checks = topic.checks.map { "`\($0.name)`" }.joined(separator: ", ")
-            let signs = (topic.checks.flatMap(\.alerts).map(\.name) + topic.signs).joined(separator: ", ")
-            return "| \(checks) | \(signs) | [\(topic.title)](#\(topic.anchor)) |\n"
+    /// scripts/runbook_page.py reads the checks from the source text, so it could overlook one.
+    @Test func eachSectionOfTheRunbookNamesItsChecksAlertsAndSigns() throws {
+        let sections: [Substring] = try text(CheckTable.runbook).split(separator: "\n## ")
+        for topic in table.topics {
+            let section: Substring = sections.first { $0.hasPrefix(topic.title + "\n") } ?? ""
+            let checks: [String] = topic.checks.map { "`\($0.name)`" }
+            let alerts: [String] = topic.checks.flatMap(\.alerts).map(\.name)
+            let missing: [String] = (checks + alerts + topic.signs).filter { !section.contains($0) }
+            #expect(missing.isEmpty, "run make docs")
         }
-        let page = try text(CheckTable.runbook)
-        let start = try #require(page.firstRange(of: "<!-- begin checks -->\n"))
-        let end = try #require(page.firstRange(of: "<!-- end checks -->"))
-        let index = "| Check | Alert or error | Go to |\n|---|---|---|\n" + rows.joined()
-        try expect(CheckTable.runbook, is: page[..<start.upperBound] + index + page[end.lowerBound...])
     }
 }

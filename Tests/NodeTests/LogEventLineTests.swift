@@ -1,4 +1,4 @@
-// The level, message and fields of each line in docs/operating/reading-the-log.md, and which lines share a limit.
+// The level, message and fields of each line in docs/generated/log-messages.md, and which lines share a limit.
 import MoonraftBase
 import Testing
 

@@ -1,5 +1,5 @@
 // Property: hooks run in their order for the requests they are bound to and no others; a denial, a failure, a mode and
-// a failure policy each have exactly the effect that docs/plugins/reference/hooks.md gives them. Method: small plugins on one loop.
+// a failure policy each have exactly the effect that docs/plugins/hooks.md gives them. Method: small plugins on one loop.
 
 import MoonraftBase
 import Testing

@@ -1,4 +1,4 @@
-// Property: the functions of the host do what docs/plugins/functions.md says, exactly up to their limits.
+// Property: the functions of the host do what docs/generated/functions.md says, exactly up to their limits.
 // Method: scripts that try the values on both sides of each limit.
 
 import MoonraftCryptography

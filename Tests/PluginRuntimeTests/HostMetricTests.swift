@@ -1,4 +1,4 @@
-// Property: each outcome of a hook is counted once, in the series of docs/plugins/reference/sandbox.md, and is logged.
+// Property: each outcome of a hook is counted once, in the series of docs/plugins/develop.md, and is logged.
 // Method: a different number of each kind of event, and all series compared at once.
 
 import MoonraftRPC

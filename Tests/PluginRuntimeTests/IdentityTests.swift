@@ -1,5 +1,5 @@
 // Property: an identity is what the hook returned, within its limits, and is reused exactly as long as
-// docs/plugins/reference/hooks.md allows. Method: a hook that counts its calls, and a clock that the test moves.
+// docs/plugins/hooks.md allows. Method: a hook that counts its calls, and a clock that the test moves.
 
 import Testing
 

@@ -8,7 +8,7 @@ import Testing
 
 @Suite struct LintReferenceTests {
     private static func page(_ name: String) throws -> String {
-        let url = URL(filePath: #filePath).resolvingSymlinksInPath().appending(path: "../../../docs/plugins/\(name).md")
+        let url = URL(filePath: #filePath).resolvingSymlinksInPath().appending(path: "../../../docs/\(name).md")
         return try String(contentsOf: url.standardized, encoding: .utf8)
     }
 
@@ -49,8 +49,7 @@ import Testing
     }
 
     @Test(arguments: [
-        "reference/packages", "reference/hooks", "reference/data", "reference/libraries", "reference/sinks",
-        "reference/testing", "reference/sandbox", "functions", "scripts", "guide", "tools",
+        "plugins/hooks", "plugins/develop", "plugins/other-systems", "plugins/scripts", "generated/functions",
     ])
     func everyFieldAndFunctionOfAPageIsAccepted(_ page: String) throws {
         let modules = Set(HostFunction.allCases.map(\.definition.module)).union(LuaVocabulary.libraries.keys)
@@ -67,7 +66,7 @@ import Testing
     }
 
     @Test func theFieldsAndTypesOfEventsAreAccepted() throws {
-        let section = try Self.section("Events", of: "reference/sinks")
+        let section = try Self.section("Events", of: "plugins/other-systems")
         let tables = section.split(separator: "\n\n").filter { $0.hasPrefix("|") }.map { table in
             table.split(separator: "\n").flatMap { $0.split(separator: "|")[0].matches(of: /`(\w+)`/).map(\.1) }
         }
@@ -76,12 +75,12 @@ import Testing
     }
 
     @Test func theFieldsOfARunAreThoseOfItsType() throws {
-        let documented = try Self.page("scripts").matches(of: /\| `run\.(\w+)`/).map { String($0.1) }
+        let documented = try Self.page("plugins/scripts").matches(of: /\| `run\.(\w+)`/).map { String($0.1) }
         #expect(Set(documented) == Set(TableType.jobRun.fields.map(\.name)))
     }
 
     @Test func theSandboxHasEveryStandardNameThatTheCheckAccepts() throws {
-        let section = try Self.section("Lua standard library", of: "reference/sandbox")
+        let section = try Self.section("Lua standard library", of: "plugins/develop")
         let listed = try #require(section.firstMatch(of: /Available: `([^`]+)`/)).1
         let functions = LuaVocabulary.libraries.flatMap { library, names in names.map { "require('\(library)').\($0)" }
         }

@@ -1,4 +1,4 @@
-// Property: a format gets the records of docs/plugins/log-stores.md, and none of its mistakes counts as a delivery.
+// Property: a format gets the records of docs/plugins/other-systems.md, and none of its mistakes counts as a delivery.
 // Method: the format that a plugin has passed to a sink in memory is called as the sender calls it.
 
 import Foundation

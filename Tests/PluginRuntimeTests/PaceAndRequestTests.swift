@@ -1,4 +1,4 @@
-// Property: the small values that decide about waits, batches and leases have the numbers of docs/plugins/reference/.
+// Property: the small values that decide about waits, batches and leases have the numbers of docs/plugins/.
 // Method: tables, with the values on both sides of each limit.
 
 import MoonraftBase

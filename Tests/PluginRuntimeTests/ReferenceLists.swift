@@ -4,23 +4,23 @@ import MoonraftText
 @testable import MoonraftPluginTools
 @testable import MoonraftRemoteSinks
 
-/// The lists in docs/plugins that are generated from the code. Each is between `<!-- list NAME -->` and `<!-- end
+/// The lists in docs that are generated from the code. Each is between `<!-- list NAME -->` and `<!-- end
 /// of list -->`.
 enum ReferenceLists {
-    /// Returns docs/plugins/reference/hooks.md with up-to-date lists; nil if one is missing.
+    /// Returns docs/plugins/hooks.md with up-to-date lists; nil if one is missing.
     static func withHooks(_ document: String) -> String? {
         updated(document, with: [("calls", calls), ("hooks", hooks), ("request", request)])
     }
 
-    /// The same for docs/plugins/reference/sinks.md.
+    /// The same for docs/plugins/other-systems.md.
     static func withRecord(_ document: String) -> String? { updated(document, with: [("record", record)]) }
 
-    /// The same for docs/plugins/reference/sandbox.md.
+    /// The same for docs/plugins/develop.md.
     static func withLimits(_ document: String) -> String? {
         updated(document, with: [("limits", limits), ("metrics", metrics)])
     }
 
-    /// The same for docs/plugins/client-patterns.md.
+    /// The same for docs/generated/client-patterns.md.
     static func withPatterns(_ document: String) -> String? {
         let rows = ClientPattern.all.map { pattern in
             let requests = pattern.steps.map { "`\($0.request)`" }.joined(separator: "<br>")
@@ -82,7 +82,7 @@ enum ReferenceLists {
         return table(["Calls", "`authz`", "Admission hooks"], rows)
     }
 
-    /// The whole of docs/plugins/functions.md.
+    /// The whole of docs/generated/functions.md.
     static var functions: String {
         let all = HostFunction.allCases.map(\.definition).filter { $0.isPublic && !$0.isDriver }
         let sections = Dictionary(grouping: all) { function -> String in
@@ -92,7 +92,7 @@ enum ReferenceLists {
             # Functions
 
             `make docs` generates this page from the declarations of the functions.
-            [Libraries](reference/libraries.md) describes the formats, and
+            [Data formats](../plugins/develop.md#data-formats) describes JSON, YAML and regular expressions, and
             [the types for editors](../../plugins/types/moonraft.lua) define the tables. `?` marks what can be nil.
 
             `rule.validate`, `rule.mutate` and `rule.observe` may call the same functions as `admit_validate`,

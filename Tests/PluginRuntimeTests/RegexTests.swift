@@ -1,4 +1,4 @@
-// Property: regular expressions match as docs/plugins/reference/libraries.md says, and their work and memory count against the
+// Property: regular expressions match as docs/plugins/develop.md says, and their work and memory count against the
 // budget. Method: scripts that check themselves, and ordinary patterns under small budgets.
 
 import Testing

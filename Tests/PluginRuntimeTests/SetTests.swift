@@ -101,11 +101,11 @@ import Testing
     }
 
     @Test func committedPluginListsAreTheGeneratedOnes() throws {
-        try compare("docs/plugins/reference/hooks.md", ReferenceLists.withHooks)
-        try compare("docs/plugins/reference/sinks.md", ReferenceLists.withRecord)
-        try compare("docs/plugins/reference/sandbox.md", ReferenceLists.withLimits)
-        try compare("docs/plugins/client-patterns.md", ReferenceLists.withPatterns)
-        try compare("docs/plugins/functions.md") { _ in ReferenceLists.functions }
+        try compare("docs/plugins/hooks.md", ReferenceLists.withHooks)
+        try compare("docs/plugins/other-systems.md", ReferenceLists.withRecord)
+        try compare("docs/plugins/develop.md", ReferenceLists.withLimits)
+        try compare("docs/generated/client-patterns.md", ReferenceLists.withPatterns)
+        try compare("docs/generated/functions.md") { _ in ReferenceLists.functions }
     }
 
     /// The objects of hooks have the fields that editors are told of, and no others are documented.
@@ -147,9 +147,9 @@ import Testing
         #expect(events.audit([record]) == [.written], "\(fixture.log.all.map(\.fields))")
     }
 
-    /// Every hook has its place in docs/plugins/reference/hooks.md.
+    /// Every hook has its place in docs/plugins/hooks.md.
     @Test func hooksAreDocumented() throws {
-        let text = try String(contentsOfFile: Self.repository + "/docs/plugins/reference/hooks.md", encoding: .utf8)
+        let text = try String(contentsOfFile: Self.repository + "/docs/plugins/hooks.md", encoding: .utf8)
         for hook in PluginHook.ofEntryTable { #expect(text.contains("`\(hook.name)(")) }
     }
 

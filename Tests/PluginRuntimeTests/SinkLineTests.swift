@@ -1,4 +1,4 @@
-// Property: hooks get events, and receivers get lines, in the forms of docs/plugins/reference/sinks.md, and a sink that fails is
+// Property: hooks get events, and receivers get lines, in the forms of docs/plugins/other-systems.md, and a sink that fails is
 // noticed. Method: whole lines in sinks in memory, compared with text written by hand.
 
 import Foundation

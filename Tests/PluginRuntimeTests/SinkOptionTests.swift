@@ -1,5 +1,5 @@
 // Property: each option of sink.open arrives where it belongs, and has the default and the limits of
-// docs/plugins/reference/sinks.md. Method: sinks in memory that keep their options.
+// docs/plugins/other-systems.md. Method: sinks in memory that keep their options.
 
 import MoonraftCryptography
 import MoonraftHTTPClient

@@ -1,4 +1,4 @@
-// Property: waits, batches, spools and requests have the sizes and forms of docs/plugins/reference/sinks.md. Method: the values on
+// Property: waits, batches, spools and requests have the sizes and forms of docs/plugins/other-systems.md. Method: the values on
 // both sides of each limit.
 
 import Foundation

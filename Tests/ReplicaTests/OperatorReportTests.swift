@@ -221,7 +221,7 @@ import Testing
                 + "(cluster.founding-wait)",
         ]
         let advice =
-            "They may have the data; start them, or see \"A member that lost its disk\" in docs/operating/members.md"
+            "They may have the data; start them, or see \"A member that lost its disk\" in docs/operating/cluster.md"
         #expect(complaints == (limit == 0 ? [10: waits + " (cluster.founding-wait). " + advice] : limited))
         #expect(try cluster.replica(1).peerInfo.isWaiting == (limit == 0))
     }

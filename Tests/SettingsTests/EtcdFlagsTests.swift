@@ -294,7 +294,7 @@ import Testing
     /// With UPDATE_REFERENCE=1 in the environment the test first rewrites the table (`make docs`).
     @Test func committedTableIsTheGeneratedOne() throws {
         let page = URL(filePath: #filePath).resolvingSymlinksInPath().deletingLastPathComponent()
-            .deletingLastPathComponent().deletingLastPathComponent().appending(path: "docs/reference/configuration.md")
+            .deletingLastPathComponent().deletingLastPathComponent().appending(path: "docs/generated/etcd-flags.md")
         let committed = try String(contentsOf: page, encoding: .utf8)
         let start = try #require(committed.firstRange(of: "<!-- begin flags -->\n"))
         let end = try #require(committed.firstRange(of: "<!-- end flags -->"))

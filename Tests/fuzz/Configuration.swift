@@ -39,8 +39,8 @@ func configurationHarnesses() throws -> [Harness] {
             _ in text
         }
     }
-    let settings = (try? contents(of: "config/moonraft.toml")).map(text) ?? ""
-    // The file lists every setting in a comment, with its default.
+    let settings = ConfigurationPage.reference(.tested)
+    // The text lists every setting with its default.
     let sections = settings.split(separator: "\n[").dropFirst().map { section in
         "[" + section.split(separator: "\n").filter { !$0.hasPrefix("#") || $0.contains(" = ") }.joined(separator: "\n")
     }

@@ -15,7 +15,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "c:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-member-is-down
+              runbook_url: docs/generated/runbook.md#a-member-is-down
               summary: "c:2379 does not respond."
 
   - name: A label of its own does not make a member a cluster
@@ -54,14 +54,14 @@ tests:
         exp_alerts:
           - exp_labels: {job: "moonraft", severity: "critical"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#no-leader
+              runbook_url: docs/generated/runbook.md#no-leader
               summary: "No majority of the members responds, so nothing can be written."
       - eval_time: 10m
         alertname: MoonraftNoLeader
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#no-leader
+              runbook_url: docs/generated/runbook.md#no-leader
               summary: "a:2379 knows of no leader."
 
   - name: The leader is too busy
@@ -78,35 +78,35 @@ tests:
         exp_alerts:
           - exp_labels: {check: "leader-changes", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#the-leader-changes-often
+              runbook_url: docs/generated/runbook.md#the-leader-changes-often
               summary: "a:2379 keeps losing its leadership."
       - eval_time: 20m
         alertname: MoonraftHeartbeatsLate
         exp_alerts:
           - exp_labels: {check: "heartbeats-late", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#the-leader-changes-often
+              runbook_url: docs/generated/runbook.md#the-leader-changes-often
               summary: "a:2379 leads, but is too busy to send heartbeats on time."
       - eval_time: 20m
         alertname: MoonraftMemberPaused
         exp_alerts:
           - exp_labels: {check: "member-paused", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#the-leader-changes-often
+              runbook_url: docs/generated/runbook.md#the-leader-changes-often
               summary: "a:2379 keeps pausing for longer than an election timeout."
       - eval_time: 20m
         alertname: MoonraftFollowerBehind
         exp_alerts:
           - exp_labels: {To: "b1", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-follower-is-behind
+              runbook_url: docs/generated/runbook.md#a-follower-is-behind
               summary: "Member b1 is 1m 30s behind the leader."
       - eval_time: 20m
         alertname: MoonraftPeersSlow
         exp_alerts:
           - exp_labels: {check: "network-slow", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#the-network-is-slow
+              runbook_url: docs/generated/runbook.md#the-network-is-slow
               summary: "The network between a:2379 and another member is slow."
 
   - name: A member has crashed and cannot reach another one, which later goes down
@@ -121,14 +121,14 @@ tests:
         exp_alerts:
           - exp_labels: {check: "member-crashed", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-member-has-crashed
+              runbook_url: docs/generated/runbook.md#a-member-has-crashed
               summary: "a:2379 has restarted after a crash."
       - eval_time: 20m
         alertname: MoonraftLinkBroken
         exp_alerts:
           - exp_labels: {Remote: "b1", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-running-member-cannot-be-reached
+              runbook_url: docs/generated/runbook.md#a-running-member-cannot-be-reached
               summary: "a:2379 cannot reach member b1."
       - {eval_time: 40m, alertname: MoonraftLinkBroken, exp_alerts: []}
 
@@ -144,7 +144,7 @@ tests:
         exp_alerts:
           - exp_labels: {To: "b1", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#the-clocks-differ
+              runbook_url: docs/generated/runbook.md#the-clocks-differ
               summary: "The clocks of a:2379 and member b1 differ."
 
   - name: The database runs full
@@ -157,7 +157,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical", type: "NOSPACE"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#the-database-is-full
+              runbook_url: docs/generated/runbook.md#the-database-is-full
               summary: "The alarm NOSPACE stands: nothing can be written but deletes."
 
   - name: Members serve nobody
@@ -174,7 +174,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical", state: "other_history"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-member-has-another-lineage
+              runbook_url: docs/generated/runbook.md#a-member-has-another-lineage
               summary: "a:2379 has another lineage than its cluster, and serves nobody."
       - eval_time: 10m
         alertname: MoonraftStalled
@@ -184,7 +184,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "b:2379", job: "moonraft", severity: "critical"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-member-has-stalled
+              runbook_url: docs/generated/runbook.md#a-member-has-stalled
               summary: "b:2379 has stopped applying, probably because its disk hangs."
 
   - name: The process has trouble
@@ -204,56 +204,56 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical", type: "CORRUPT"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-member-differs
+              runbook_url: docs/generated/runbook.md#a-member-differs
               summary: "The alarm CORRUPT stands: members hold different data."
       - eval_time: 20m
         alertname: MoonraftDatabaseDamaged
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-database-is-damaged
+              runbook_url: docs/generated/runbook.md#a-database-is-damaged
               summary: "The database of a:2379 is damaged and has not been repaired."
       - eval_time: 20m
         alertname: MoonraftDatabaseRepaired
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "info"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-database-is-damaged
+              runbook_url: docs/generated/runbook.md#a-database-is-damaged
               summary: "a:2379 has replaced a damaged database; check its disk."
       - eval_time: 20m
         alertname: MoonraftCertificateExpires
         exp_alerts:
           - exp_labels: {file: "cert-file", instance: "a:2379", job: "moonraft", name: "a", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-certificate-expires
+              runbook_url: docs/generated/runbook.md#a-certificate-expires
               summary: "The certificate a (cert-file) on a:2379 expires in 1d 0h 0m 0s."
       - eval_time: 20m
         alertname: MoonraftInputUnusable
         exp_alerts:
           - exp_labels: {check: "input-unusable", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-file-or-a-host-name-cannot-be-used
+              runbook_url: docs/generated/runbook.md#a-file-or-a-host-name-cannot-be-used
               summary: "a:2379 cannot use a new certificate, secret or address."
       - eval_time: 20m
         alertname: MoonraftBindingMistake
         exp_alerts:
           - exp_labels: {check: "binding-mistake", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-binding-has-a-mistake
+              runbook_url: docs/generated/runbook.md#a-binding-has-a-mistake
               summary: "A policy on a:2379 has a hole."
       - eval_time: 20m
         alertname: MoonraftDataDirectoryMissing
         exp_alerts:
           - exp_labels: {check: "data-directory-missing", instance: "a:2379", job: "moonraft", severity: "critical"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#the-data-directory-is-missing
+              runbook_url: docs/generated/runbook.md#the-data-directory-is-missing
               summary: "The data directory of a:2379 has gone."
       - eval_time: 20m
         alertname: MoonraftLogLinesDropped
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#the-log-loses-lines
+              runbook_url: docs/generated/runbook.md#the-log-loses-lines
               summary: "a:2379 could not write 30 lines of its log."
 
   - name: A plugin fails, and members differ
@@ -272,28 +272,28 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", plugin: "limits", hook: "authz", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-plugin-fails
+              runbook_url: docs/generated/runbook.md#a-plugin-fails
               summary: "The hook authz of limits fails on a:2379."
       - eval_time: 30m
         alertname: MoonraftPluginSwitchedOff
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", plugin: "limits", hook: "admit_validate", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-plugin-fails
+              runbook_url: docs/generated/runbook.md#a-plugin-fails
               summary: "The hook admit_validate of limits is switched off on a:2379."
       - eval_time: 30m
         alertname: MoonraftPluginUnhealthy
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", plugin: "limits", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-plugin-fails
+              runbook_url: docs/generated/runbook.md#a-plugin-fails
               summary: "The plugin limits on a:2379 reports a problem."
       - eval_time: 30m
         alertname: MoonraftPluginMissedKeys
         exp_alerts:
           - exp_labels: {job: "moonraft", plugin: "limits", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-plugin-has-missed-keys
+              runbook_url: docs/generated/runbook.md#a-plugin-has-missed-keys
               summary: "Keys have ended without the writes of the plugin limits."
       - {eval_time: 10m, alertname: MoonraftDerivedKeysNotReady, exp_alerts: []}
       - eval_time: 30m
@@ -301,7 +301,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: "moonraft", plugin: "limits", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#derived-keys-are-not-ready
+              runbook_url: docs/generated/runbook.md#derived-keys-are-not-ready
               summary: "The derived keys of the plugin limits are not ready."
       - {eval_time: 10m, alertname: MoonraftPluginsDiffer, exp_alerts: []}
       - eval_time: 30m
@@ -309,7 +309,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#members-have-different-files
+              runbook_url: docs/generated/runbook.md#members-have-different-files
               summary: "a:2379 has other plugins than another member."
 
   - name: The audit disk stalls, then records are lost
@@ -327,21 +327,21 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#audit-records-cannot-be-written
+              runbook_url: docs/generated/runbook.md#audit-records-cannot-be-written
               summary: "a:2379 rejects requests because it cannot write their audit records."
       - eval_time: 30m
         alertname: MoonraftAuditFails
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#audit-records-cannot-be-written
+              runbook_url: docs/generated/runbook.md#audit-records-cannot-be-written
               summary: "a:2379 rejects requests because it cannot write their audit records."
       - eval_time: 10m
         alertname: MoonraftPluginThreadStalled
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#audit-records-cannot-be-written
+              runbook_url: docs/generated/runbook.md#audit-records-cannot-be-written
               summary: "Audit records and change feeds on a:2379 wait for a stalled disk."
       - {eval_time: 60m, alertname: MoonraftAuditFails, exp_alerts: []}
       - {eval_time: 60m, alertname: MoonraftAuditGap, exp_alerts: []}
@@ -350,14 +350,14 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#the-audit-has-a-gap
+              runbook_url: docs/generated/runbook.md#the-audit-has-a-gap
               summary: "a:2379 has lost 7 audit records."
       - eval_time: 90m
         alertname: MoonraftSinkFails
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", plugin: "audit-log", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#the-audit-has-a-gap
+              runbook_url: docs/generated/runbook.md#the-audit-has-a-gap
               summary: "The plugin audit-log on a:2379 could not write some of its lines."
 
   - name: Plugins have trouble
@@ -376,42 +376,42 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#plugins-are-missing
+              runbook_url: docs/generated/runbook.md#plugins-are-missing
               summary: "a:2379 cannot load the plugins of the cluster and rejects requests."
       - eval_time: 90m
         alertname: MoonraftFeedBehind
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", plugin: "change-feed", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-change-feed-is-behind
+              runbook_url: docs/generated/runbook.md#a-change-feed-is-behind
               summary: "The change feed change-feed on a:2379 has been behind for 5 minutes."
       - eval_time: 90m
         alertname: MoonraftFeedIncomplete
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", plugin: "change-feed", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-change-feed-is-behind
+              runbook_url: docs/generated/runbook.md#a-change-feed-is-behind
               summary: "The change feed change-feed on a:2379 has left out changes."
       - eval_time: 90m
         alertname: MoonraftReceiverAway
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", plugin: "change-feed", severity: "warning", sink: "webhook"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-webhook-or-syslog-server-gets-nothing
+              runbook_url: docs/generated/runbook.md#a-webhook-or-syslog-server-gets-nothing
               summary: "The sink webhook of change-feed on a:2379 cannot deliver."
       - eval_time: 90m
         alertname: MoonraftDeadLetters
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", plugin: "change-feed", severity: "warning", sink: "webhook"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-webhook-or-syslog-server-gets-nothing
+              runbook_url: docs/generated/runbook.md#a-webhook-or-syslog-server-gets-nothing
               summary: "120 lines of change-feed on a:2379 were given up."
       - eval_time: 90m
         alertname: MoonraftOrphanedOutbox
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", plugin: "audit-log", severity: "warning", sink: "webhook"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-webhook-or-syslog-server-gets-nothing
+              runbook_url: docs/generated/runbook.md#a-webhook-or-syslog-server-gets-nothing
               summary: "No sink sends the outbox audit-log/webhook on a:2379."
 
   - name: No member has made a backup since the first one
@@ -430,7 +430,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: "moonraft", severity: "critical"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#backups-are-missing
+              runbook_url: docs/generated/runbook.md#backups-are-missing
               summary: "The newest backup was made 2h 50m 0s ago."
 
   - name: The archive stops
@@ -447,7 +447,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: "moonraft", severity: "critical"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#backups-are-missing
+              runbook_url: docs/generated/runbook.md#backups-are-missing
               summary: "The newest restorable point is 10m 0s old."
 
   - name: The link with etcd dies after a short lag that has passed
@@ -464,7 +464,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: "moonraft", direction: "to_etcd", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#the-link-with-etcd-lags
+              runbook_url: docs/generated/runbook.md#the-link-with-etcd-lags
               summary: "The follower of the link with etcd is 4m 0s behind."
 
   - name: A member may not read its backups
@@ -480,7 +480,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: "moonraft", instance: "a:2379", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#backups-are-missing
+              runbook_url: docs/generated/runbook.md#backups-are-missing
               summary: "a:2379 cannot read its backups back."
 
   - name: A member fails to make backups
@@ -493,7 +493,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#backups-are-missing
+              runbook_url: docs/generated/runbook.md#backups-are-missing
               summary: "a:2379 cannot make backups."
 
   - name: MoonraftMemberSilent waits for 5m
@@ -507,7 +507,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-member-has-stalled
+              runbook_url: docs/generated/runbook.md#a-member-has-stalled
               summary: "a:2379 has not examined itself for 2m 0s."
 
   - name: MoonraftNotServing waits for 1h
@@ -521,7 +521,7 @@ tests:
         exp_alerts:
           - exp_labels: {check: "not-serving", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#the-cluster-serves-no-clients-yet
+              runbook_url: docs/generated/runbook.md#the-cluster-serves-no-clients-yet
               summary: "a:2379 serves no clients, because its cluster is not ready."
 
   - name: MoonraftEvenVoters waits for 1h
@@ -535,7 +535,7 @@ tests:
         exp_alerts:
           - exp_labels: {check: "even-voters", instance: "a:2379", job: "moonraft", severity: "info"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#the-number-of-voters-is-even
+              runbook_url: docs/generated/runbook.md#the-number-of-voters-is-even
               summary: "The cluster of a:2379 has an even number of voters."
 
   - name: MoonraftSettingsNotInUse waits for 1h
@@ -549,7 +549,7 @@ tests:
         exp_alerts:
           - exp_labels: {check: "settings-not-in-use", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#members-have-different-versions-or-settings
+              runbook_url: docs/generated/runbook.md#members-have-different-versions-or-settings
               summary: "a:2379 does not use a setting that it was given."
 
   - name: MoonraftUsersDiffer waits for 15m
@@ -563,7 +563,7 @@ tests:
         exp_alerts:
           - exp_labels: {check: "users-differ", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#members-have-different-files
+              runbook_url: docs/generated/runbook.md#members-have-different-files
               summary: "The file of users of a:2379 differs from the cluster."
 
   - name: MoonraftVersionsDiffer waits for 6h
@@ -578,7 +578,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#members-have-different-versions-or-settings
+              runbook_url: docs/generated/runbook.md#members-have-different-versions-or-settings
               summary: "The members run different versions."
 
   - name: MoonraftSettingsDiffer waits for 1h
@@ -593,7 +593,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#members-have-different-versions-or-settings
+              runbook_url: docs/generated/runbook.md#members-have-different-versions-or-settings
               summary: "The members differ in a setting that should be the same on all."
 
   - name: MoonraftDiskFull waits for 1m
@@ -607,7 +607,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#the-disk-is-filling-up
+              runbook_url: docs/generated/runbook.md#the-disk-is-filling-up
               summary: "The disk of a:2379 has no room for writes that add data."
 
   - name: MoonraftNeverCompacted waits for 2h
@@ -621,7 +621,7 @@ tests:
         exp_alerts:
           - exp_labels: {check: "never-compacted", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#the-history-is-never-compacted
+              runbook_url: docs/generated/runbook.md#the-history-is-never-compacted
               summary: "Nobody compacts the history of a:2379."
 
   - name: MoonraftCertificateExpired waits for 1m
@@ -635,7 +635,7 @@ tests:
         exp_alerts:
           - exp_labels: {check: "certificate-expired", instance: "a:2379", job: "moonraft", severity: "critical"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-certificate-expires
+              runbook_url: docs/generated/runbook.md#a-certificate-expires
               summary: "A certificate on a:2379 has expired."
 
   - name: MoonraftKeySetStale waits for 30m
@@ -649,7 +649,7 @@ tests:
         exp_alerts:
           - exp_labels: {check: "key-set-stale", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-key-set-cannot-be-refreshed
+              runbook_url: docs/generated/runbook.md#a-key-set-cannot-be-refreshed
               summary: "a:2379 cannot refresh the keys of an identity provider."
 
   - name: MoonraftKeySetExpired waits for 1m
@@ -663,7 +663,7 @@ tests:
         exp_alerts:
           - exp_labels: {check: "key-set-expired", instance: "a:2379", job: "moonraft", severity: "critical"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-key-set-cannot-be-refreshed
+              runbook_url: docs/generated/runbook.md#a-key-set-cannot-be-refreshed
               summary: "a:2379 has no valid keys of an identity provider."
 
   - name: MoonraftOpenClientPort waits for 1h
@@ -677,7 +677,7 @@ tests:
         exp_alerts:
           - exp_labels: {check: "open-client-port", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-port-is-open-to-everybody
+              runbook_url: docs/generated/runbook.md#a-port-is-open-to-everybody
               summary: "a:2379 serves other machines without authentication."
 
   - name: MoonraftOpenPeerPort waits for 1h
@@ -691,7 +691,7 @@ tests:
         exp_alerts:
           - exp_labels: {check: "open-peer-port", instance: "a:2379", job: "moonraft", severity: "info"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-port-is-open-to-everybody
+              runbook_url: docs/generated/runbook.md#a-port-is-open-to-everybody
               summary: "a:2379 accepts members without a certificate."
 
   - name: MoonraftPluginSlow waits for 10m
@@ -705,7 +705,7 @@ tests:
         exp_alerts:
           - exp_labels: {check: "plugin-slow", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-plugin-is-slow
+              runbook_url: docs/generated/runbook.md#a-plugin-is-slow
               summary: "A plugin on a:2379 delays requests."
 
   - name: MoonraftProviderFails waits for 5m, and ignores rejections
@@ -720,7 +720,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", plugin: "p", provider: "opa", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-provider-does-not-respond
+              runbook_url: docs/generated/runbook.md#a-provider-does-not-respond
               summary: "a:2379 gets no response from the provider opa."
 
   - name: MoonraftTracesLost waits for 15m
@@ -734,7 +734,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "info"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#traces-are-lost
+              runbook_url: docs/generated/runbook.md#traces-are-lost
               summary: "a:2379 drops spans."
 
   - name: MoonraftClientFloods waits for 5m
@@ -748,7 +748,7 @@ tests:
         exp_alerts:
           - exp_labels: {check: "client-floods", instance: "a:2379", job: "moonraft", severity: "info"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#one-client-causes-the-load
+              runbook_url: docs/generated/runbook.md#one-client-causes-the-load
               summary: "One client has multiplied the load of a:2379."
 
   - name: MoonraftClientSlowed waits for 15m
@@ -762,7 +762,7 @@ tests:
         exp_alerts:
           - exp_labels: {check: "client-slowed", instance: "a:2379", job: "moonraft", severity: "info"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#one-client-causes-the-load
+              runbook_url: docs/generated/runbook.md#one-client-causes-the-load
               summary: "a:2379 delays or rejects the requests of a client."
 
   - name: MoonraftLockHeld waits for 15m
@@ -776,7 +776,7 @@ tests:
         exp_alerts:
           - exp_labels: {check: "lock-held", instance: "a:2379", job: "moonraft", severity: "info"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#clients-wait-for-a-lock
+              runbook_url: docs/generated/runbook.md#clients-wait-for-a-lock
               summary: "Clients have waited long for a lock."
 
   - name: MoonraftSilentTrouble waits for 15m
@@ -790,7 +790,7 @@ tests:
         exp_alerts:
           - exp_labels: {check: "silent-trouble", instance: "a:2379", job: "moonraft", severity: "info"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-client-is-in-trouble-without-an-error
+              runbook_url: docs/generated/runbook.md#a-client-is-in-trouble-without-an-error
               summary: "A client of a:2379 loses leases, repeats requests in vain or gets warnings."
 
   - name: MoonraftErrorLogged waits for 15m
@@ -804,7 +804,7 @@ tests:
         exp_alerts:
           - exp_labels: {check: "error-logged", instance: "a:2379", job: "moonraft", severity: "info"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#the-log-has-another-error
+              runbook_url: docs/generated/runbook.md#the-log-has-another-error
               summary: "a:2379 keeps logging an error that no other check covers."
 
   - name: MoonraftWatcherStuck waits for 10m
@@ -818,7 +818,7 @@ tests:
         exp_alerts:
           - exp_labels: {check: "watcher-stuck", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-watcher-is-stuck
+              runbook_url: docs/generated/runbook.md#a-watcher-is-stuck
               summary: "A watcher on a:2379 does not catch up."
 
   - name: MoonraftRequestsFail waits for 5m
@@ -832,7 +832,7 @@ tests:
         exp_alerts:
           - exp_labels: {check: "requests-fail", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#requests-are-slow-or-fail
+              runbook_url: docs/generated/runbook.md#requests-are-slow-or-fail
               summary: "Calls or connections to a:2379 fail."
 
   - name: MoonraftRequestsSlow waits for 10m
@@ -846,7 +846,7 @@ tests:
         exp_alerts:
           - exp_labels: {check: "requests-slow", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#requests-are-slow-or-fail
+              runbook_url: docs/generated/runbook.md#requests-are-slow-or-fail
               summary: "Calls to a:2379 are slow."
 
   - name: MoonraftLogDiskSlow waits for 10m
@@ -860,7 +860,7 @@ tests:
         exp_alerts:
           - exp_labels: {check: "disk-slow", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#the-disk-is-slow
+              runbook_url: docs/generated/runbook.md#the-disk-is-slow
               summary: "a:2379 syncs its log slowly."
 
   - name: MoonraftDatabaseDiskSlow waits for 10m
@@ -874,7 +874,7 @@ tests:
         exp_alerts:
           - exp_labels: {check: "commits-slow", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#the-disk-is-slow
+              runbook_url: docs/generated/runbook.md#the-disk-is-slow
               summary: "a:2379 commits its database slowly."
 
   - name: MoonraftFileLargerThanContent waits for 60m
@@ -888,7 +888,7 @@ tests:
         exp_alerts:
           - exp_labels: {check: "file-fragmented", instance: "a:2379", job: "moonraft", severity: "info"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#the-file-is-larger-than-its-content
+              runbook_url: docs/generated/runbook.md#the-file-is-larger-than-its-content
               summary: "More than half of a:2379's database file is free space."
 
   - name: MoonraftFastChange waits for 1m
@@ -902,7 +902,7 @@ tests:
         exp_alerts:
           - exp_labels: {check: "fast-change", instance: "a:2379", job: "moonraft", severity: "info"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-resource-is-near-its-limit-or-changes-fast
+              runbook_url: docs/generated/runbook.md#a-resource-is-near-its-limit-or-changes-fast
               summary: "a:2379 has lost many keys, or gained many connections, watchers or leases."
 
   - name: MoonraftNearLimit waits for 5m
@@ -916,7 +916,7 @@ tests:
         exp_alerts:
           - exp_labels: {resource: "files", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#a-resource-is-near-its-limit-or-changes-fast
+              runbook_url: docs/generated/runbook.md#a-resource-is-near-its-limit-or-changes-fast
               summary: "a:2379 is near its limit of files, or will be soon."
 
   - name: MoonraftLoginsSlow waits for 10m
@@ -930,5 +930,5 @@ tests:
         exp_alerts:
           - exp_labels: {check: "logins-slow", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/operating/runbook.md#requests-are-slow-or-fail
+              runbook_url: docs/generated/runbook.md#requests-are-slow-or-fail
               summary: "Logins on a:2379 take seconds."

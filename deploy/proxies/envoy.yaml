@@ -1,5 +1,5 @@
 # Envoy in front of three members. It terminates TLS, and serves gRPC, JSON and WebSockets on one port.
-# See docs/operating/tls.md.
+# See docs/operating/security.md.
 
 static_resources:
   listeners:

@@ -1,5 +1,5 @@
 ---@meta
--- Types of the Moonraft plugin API, version 1, for editors. See docs/plugins/functions.md.
+-- Types of the Moonraft plugin API, version 1, for editors. See docs/generated/functions.md.
 
 ---@class moonraft.hooks
 ---@field init? fun(conf: table): boolean?, string?

@@ -76,7 +76,7 @@ extension Replica {
         effects.fatal = """
             entry \(entry.index) of the log cannot be replayed, because its outcome depends on a damaged record. It may have \
             been acknowledged. Restore a backup, or start once with --force-new-cluster to skip it; see "A damaged \
-            database" in docs/operating/disaster-recovery.md
+            database" in docs/operating/recovery.md
             """
     }
 

@@ -1,4 +1,4 @@
-// Writes the metrics of plugins and of their host (docs/plugins/reference/sandbox.md#host-metrics).
+// Writes the metrics of plugins and of their host (docs/plugins/develop.md#host-metrics).
 
 import MoonraftMetrics
 import MoonraftPluginRuntime

@@ -1,4 +1,4 @@
-/// How a sink is opened (docs/plugins/reference/sinks.md, `sink.open`).
+/// How a sink is opened (docs/plugins/other-systems.md, `sink.open`).
 package struct SinkOptions: Sendable {
     /// When written lines are synced to disk.
     package enum Sync: String, Sendable { case always, batch, interval, never }

@@ -161,7 +161,7 @@ package enum LuaTypes {
 
     private static let header = """
         ---@meta
-        -- Types of the Moonraft plugin API, version 1, for editors. See docs/plugins/functions.md.
+        -- Types of the Moonraft plugin API, version 1, for editors. See docs/generated/functions.md.
 
         ---@class moonraft.hooks
         \(PluginHook.allCases.map(field).joined(separator: "\n"))

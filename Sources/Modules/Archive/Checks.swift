@@ -4,6 +4,13 @@ import MoonraftModuleKit
 import MoonraftProgress
 
 extension Topic {
+    // Runbook: The line `backup failed` in the logs of the members has the `reason`, which is usually a directory that
+    // is missing, full or not writable, or a bucket that rejects the credentials. After a restore, the archive may
+    // [belong to the old cluster](../operating/backups.md#one-archive-for-each-cluster). If the store does not list an
+    // object, or one differs from what was written, the store loses data, so use another one.
+    //
+    // No backup is made while there is no leader, or during a CORRUPT alarm. `moonraft backup list` shows what can be
+    // restored.
     static let backups = Topic(
         .storage,
         title: "Backups are missing",

@@ -1,11 +1,11 @@
-// The log lines of the archive. `make docs` copies their meanings into docs/operating/reading-the-log.md.
+// The log lines of the archive. `make docs` copies their meanings into docs/generated/log-messages.md.
 
 import MoonraftReplica
 
 extension NodeLogEvent {
     /// - Parameter removed: how many old backups were deleted.
     static func backupSaved(file: String, revision: Int64, bytes: UInt64, took: Duration, removed: Int) -> Self {
-        // Meaning: This member has written a [backup](backups.md).
+        // Meaning: This member has written a [backup](../operating/backups.md).
         var event = CustomLogEvent(.info, "backup saved", topic: "backup")
         event.add("file", .text(file))
         event.add("revision", .count(revision))

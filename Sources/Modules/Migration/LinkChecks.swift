@@ -26,6 +26,11 @@ extension Moonraftpb_LinkState {
 extension Topic {
     private static let maxLagSeconds = 30.0
 
+    // Runbook: A copy's backups and feeds are as old as the copy, and a following etcd lacks the latest writes. If the
+    // link runs without a problem, the follower is slower than the writes, so check its disk and the network to it.
+    //
+    // While the cluster has a link, every member exports `moonraft_link_lag_seconds`, `moonraft_link_lag_revisions` and
+    // `moonraft_link_up`. Only the first keeps growing on a copy whose link has died.
     static let link = Topic(
         .storage,
         title: "The link with etcd lags",

@@ -51,6 +51,8 @@ package final class ProvidersModule: Module {
     }
 
     package static let checks = [
+        // Runbook: The log line `hook failed` has the details. Doctor also names a provider whose calls take 250 ms or
+        // more. If too many requests wait for a provider that works, raise its `cache` or its `max_connections`.
         Topic(
             .plugins, title: "A provider does not respond", signs: ["`no response from the provider`"],
             checks: [

@@ -4,6 +4,9 @@ import MoonraftProgress
 
 extension RemoteSinksModule {
     package static let checks = [
+        // Runbook: Events wait in the history, so fix the receiver before the next compaction. Audit records wait on
+        // disk, and if too many wait, requests that need a record are rejected. See
+        // [When records do not arrive](../plugins/audit.md#when-records-do-not-arrive).
         Topic(
             .plugins,
             title: "A webhook or syslog server gets nothing",

@@ -4,6 +4,7 @@ import MoonraftProgress
 
 extension TracingModule {
     package static let checks = [
+        // Runbook: The log line `traces cannot be exported` has the reason. Requests are not affected.
         Topic(
             .plugins,
             title: "Traces are lost",

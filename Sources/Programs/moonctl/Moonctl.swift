@@ -3,7 +3,6 @@ import ArgumentParser
 /// The command line client. Its names, flags, output formats and exit codes are etcdctl's.
 @main
 struct Moonctl: AsyncParsableCommand {
-    // docs/reference/moonctl.md has the same list of exit codes.
     static let configuration = CommandConfiguration(
         commandName: Program.name, abstract: "A command line client for Moonraft and etcd.",
         discussion: """

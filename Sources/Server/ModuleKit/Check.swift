@@ -1,6 +1,7 @@
-// What a module tells `moonctl doctor`, the console, `alerts.yml` and the index of the runbook to look for.
+// What a module tells `moonctl doctor`, the console, `alerts.yml` and the runbook to look for.
 //
-// To add a check, add it to a topic, explain it in that section of the runbook, and run `make docs`.
+// To add a check, add it to a topic, and run `make docs`. The runbook shows its advice, and the comment above the topic
+// that begins with "Runbook:".
 
 import FoundationEssentials
 import MoonraftAdminWire

@@ -61,11 +61,7 @@ package enum ConfigurationPage {
 
     // MARK: - Reference page
 
-    /// Everything up to and including this line of `config/moonraft.toml` is generated.
-    package static let endOfReference =
-        "# ---- end of the generated part; bindings of plugins follow, written by hand ----"
-
-    /// The reference page: every key with its type, default, bounds, flag, variables and reason.
+    /// What `moonraft config` prints: every key with its type, default, bounds, flag, variables and reason.
     package static func reference(_ table: SettingTable) -> String {
         var lines = TextWrap.lines(
             """
@@ -78,8 +74,6 @@ package enum ConfigurationPage {
             member and needs a restart, unless its description says otherwise.
             """, width: width - 2
         ).map { "# " + $0 }
-        lines.append("#")
-        lines.append("# The settings are generated from their declarations by `make docs`.")
         for section in table.headings {
             lines += ["", "# \(section.summary)", "[\(section.name)]"]
             for setting in section.settings {
@@ -99,7 +93,6 @@ package enum ConfigurationPage {
             lines += TextWrap.lines(key.setting.reason, width: width - 4).map { "#   # " + $0 }
             lines.append("# \(key.setting.key.dropFirst("cluster.member.".count)) = \(Self.example(key.setting))")
         }
-        lines += ["", endOfReference]
         return lines.joined(separator: "\n") + "\n"
     }
 

@@ -1,4 +1,4 @@
-// How each etcd flag without a setting is handled. docs/reference/configuration.md shows this table; a test compares
+// How each etcd flag without a setting is handled. docs/generated/etcd-flags.md shows this table; a test compares
 // the two.
 
 extension EtcdFlags {

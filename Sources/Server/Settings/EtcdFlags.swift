@@ -159,7 +159,7 @@ package enum EtcdFlags {
 // MARK: - Documentation
 
 extension EtcdFlags {
-    /// The table of docs/reference/configuration.md: which values are accepted silently, and how all others are
+    /// The table of docs/generated/etcd-flags.md: which values are accepted silently, and how all others are
     /// handled.
     package static var page: String {
         var lines = ["| Flag of etcd | Accepted in silence | Any other value |", "|---|---|---|"]

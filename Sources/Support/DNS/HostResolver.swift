@@ -57,7 +57,7 @@ package final class HostResolver: OutsideInput {
     /// The failures that callers do not notice, because they get earlier addresses.
     package func poll() -> [InputProblem] {
         state.withLockedValue { Array($0.names.values) }.filter { .now() < $0.startedAt + Self.failureMemory }
-            // Meaning (error): A [host name](inputs.md) can no longer be resolved. Fix what `reason` names.
+            // Meaning (error): A [host name](../operating/configuration.md#files-that-change) can no longer be resolved. Fix what `reason` names.
             .compactMap(\.hiddenFailure).map { InputProblem("a host keeps its last known address", reason: "\($0)") }
     }
 

@@ -1,3 +1,6 @@
+// We have a parser of our own, because errors need the line and column of each value, and no file that a running server
+// reloads may stop the process.
+
 /// Reads TOML 1.1 (https://toml.io/en/v1.1.0) into a table whose keys and values know where they were written.
 package enum TOMLDocument {
     /// The largest document that is read, in bytes. Configuration files and manifests are small; the bound

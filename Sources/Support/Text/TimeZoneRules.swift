@@ -3,6 +3,9 @@
 // Such a file lists past transitions. For the time after them it ends in a rule like `CET-1CEST,M3.5.0,M10.5.0/3`,
 // which says when daylight saving time begins and ends in every year. Many systems install files that list only a few
 // transitions, so the rule matters today, too.
+//
+// Foundation is no alternative, because it uses the rules of its own copy of ICU, and not the zone files that the
+// system keeps up to date.
 
 /// Gives a zone's offset from UTC at any time.
 package struct TimeZoneRules: Sendable, Equatable {

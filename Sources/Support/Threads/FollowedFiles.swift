@@ -76,7 +76,7 @@ package final class FollowedFiles<Value: Sendable, Failure: Error>: OutsideInput
             return attempt?.broken
         }
         guard let broken, .now - broken.since >= pauses.first, !isOptional || current != nil else { return [] }
-        // Meaning (error): A [file that the member reloads](inputs.md) cannot be used. Fix what `reason` names.
+        // Meaning (error): A [file that the member reloads](../operating/configuration.md#files-that-change) cannot be used. Fix what `reason` names.
         let consequence = current == nil ? "\(name) cannot be read" : "\(name) not replaced; the old ones stay"
         return [InputProblem(consequence, reason: "\(broken.error)")]
     }

@@ -1,4 +1,4 @@
-// What a process reads from outside while it runs: docs/operating/inputs.md.
+// What a process reads from outside while it runs: docs/operating/configuration.md.
 //
 // Inputs are spread over the core and the modules, and come and go with plugins and settings. Each lists itself here, so that none
 // can be left out of the polling, the log and the diagnosis.

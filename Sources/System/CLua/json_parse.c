@@ -4,6 +4,9 @@
 // Each thread keeps the trees of its last two texts, so all plugins of a request share one parse of the new value and
 // one of the previous value. A tree is never changed, and scripts get only copies of it. A script is charged the same
 // whether or not the tree was there, so its verdict does not depend on other plugins.
+//
+// No library fits. simdjson neither says where a text is wrong nor rejects repeated keys, and it rejects integers
+// beyond 64 bits. RapidJSON needs almost three times our instructions when it validates UTF-8.
 #include "json_tree.h"
 
 #include <pthread.h>

@@ -101,7 +101,7 @@ static int contains(lua_State *L, int index, const uint8_t *text, size_t count) 
     return found;
 }
 
-// matches(users, roles): see docs/plugins/reference/hooks.md#identities.
+// matches(users, roles): see docs/plugins/hooks.md#identities.
 static int object_matches(lua_State *L) {
     moonraft_view *view = object_view(L, check_object(L, MOONRAFT_HANDLE_ID, MOONRAFT_HANDLE_REC));
     if (vm_of(L)->noting) memo_caller(vm_of(L));

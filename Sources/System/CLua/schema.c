@@ -1,5 +1,7 @@
 // json.schema. The compiler is the Lua code in schema/. It runs in the sandbox, so the budget of a hook meters it like
 // the plugin's own code. A VM loads it with the first call. This file turns its result into a program for schema_evaluate.c.
+//
+// We know no library for JSON Schema 2020-12 that a budget can stop, and Debian's valijson ends at draft 7.
 #include "schema_program.h"
 
 // `#embed` is from C23, and the compiler knows it in every mode.

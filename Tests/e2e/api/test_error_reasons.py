@@ -1,4 +1,4 @@
-"""Errors carry their reason in trailers (docs/reference/errors.md)."""
+"""Errors carry their reason in trailers (docs/generated/errors.md)."""
 
 import grpc
 import pytest

@@ -1,4 +1,4 @@
-"""Hooks see the claims of a token on every path, and audit records do not (docs/plugins/sign-on.md#rules-about-claims)."""
+"""Hooks see the claims of a token on every path, and audit records do not (docs/operating/security.md#rules-about-claims)."""
 
 import json
 import urllib.request

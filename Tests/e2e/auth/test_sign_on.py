@@ -1,4 +1,4 @@
-"""Members follow the keys of an issuer, and give its users roles of the cluster (docs/plugins/sign-on.md)."""
+"""Members follow the keys of an issuer, and give its users roles of the cluster (docs/operating/security.md)."""
 
 import json
 import threading

@@ -1,6 +1,6 @@
 """A restore and a forced new cluster each begin a new lineage. Only one lineage serves, and none reuses a revision.
 
-Method: restore and force members with peer TLS, then follow docs/operating/after-a-mistake.md as printed.
+Method: restore and force members with peer TLS, then follow docs/operating/recovery.md as printed.
 """
 
 import re

@@ -1,6 +1,6 @@
 """A member whose volume was rolled back, damaged or cloned never serves another past, and its files are kept.
 
-Method: copy data directories of members with peer TLS, then follow docs/operating/after-a-mistake.md as printed.
+Method: copy data directories of members with peer TLS, then follow docs/operating/recovery.md as printed.
 """
 
 import pytest

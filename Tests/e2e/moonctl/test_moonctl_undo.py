@@ -1,4 +1,4 @@
-"""`moonctl undo` makes a prefix what it was, on the production profile (docs/operating/undo.md)."""
+"""`moonctl undo` makes a prefix what it was, on the production profile (docs/operating/backups.md)."""
 
 import json
 import random

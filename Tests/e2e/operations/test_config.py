@@ -5,11 +5,12 @@ Method: the binary as a process: `check`, `config --effective`, and real starts.
 
 import json
 import os
+import sys
 import urllib.request
 
 import pytest
 
-from harness import ROOT, SERVER_BINARY, Server, eventually, free_port, put_op, refused, run, run_to_end
+from harness import ROOT, SERVER_BINARY, Server, eventually, free_port, moonctl_binary, put_op, refused, run, run_to_end
 
 pytestmark = pytest.mark.moonraft
 
@@ -28,8 +29,8 @@ def test_shipped_configuration_is_valid(binary):
     run([SERVER_BINARY, "check", "--config", str(ROOT / "config/moonraft.toml")])
 
 
-def test_the_shipped_configuration_begins_with_the_generated_reference(binary):
-    assert (ROOT / "config/moonraft.toml").read_text().startswith(moonraft("config").stdout.rstrip()), "run make docs"
+def test_the_pages_of_settings_and_commands_are_those_of_the_programs(binary):
+    run([sys.executable, ROOT / "scripts/reference_pages.py", "--check", "--programs", SERVER_BINARY, moonctl_binary()])
 
 
 def test_a_wrong_file_fails_the_check_and_stops_the_start(tmp_path, binary):

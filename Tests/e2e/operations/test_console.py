@@ -1,4 +1,4 @@
-"""The console does in a real browser what docs/operating/console.md says: headless Chromium opens it, clicks and types.
+"""The console does in a real browser what docs/operating/monitoring.md says: headless Chromium opens it, clicks and types.
 
 Every test also fails if a script fails, if the Content-Security-Policy rejects something, or if a request gets an error.
 """

@@ -1,4 +1,4 @@
-"""Secrets, certificates and directories change while a member runs, which gets no signal (docs/operating/inputs.md)."""
+"""Secrets, certificates and directories change while a member runs, which gets no signal (docs/operating/configuration.md)."""
 
 import shutil
 from pathlib import Path

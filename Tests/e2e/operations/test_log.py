@@ -1,6 +1,6 @@
 """The log explains what happened: one line each, with reason and numbers, and silence while all is well.
 
-Conditions and numbers are checked, not whole texts; docs/operating/reading-the-log.md has those.
+Conditions and numbers are checked, not whole texts; docs/generated/log-messages.md has those.
 """
 
 import json

@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.moonraft,
 @pytest.fixture(scope="module")
 def member(tmp_path_factory):
     directory = tmp_path_factory.mktemp("bare")
-    write_printed_files("docs/plugins/first-policy.md", directory / "plugins")
+    write_printed_files("docs/plugins/rules.md", directory / "plugins")
     (directory / "node.toml").write_text('[[plugin]]\nname = "replicas"\n')
     member = Server(directory, config=directory / "node.toml", program=BARE).start()
     yield member

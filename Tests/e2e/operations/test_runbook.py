@@ -1,6 +1,6 @@
 """The runbook's commands do what it says, pasted as they are.
 
-Method: the commands are taken out of docs/operating/runbook.md and run by a shell against three members.
+Method: the commands are taken out of docs/generated/runbook.md and run by a shell against three members.
 """
 
 import os

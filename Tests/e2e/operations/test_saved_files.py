@@ -1,4 +1,4 @@
-"""A file as people save it gives the same result as a clean one, or a message that names the cause (docs/operating/inputs.md)."""
+"""A file as people save it gives the same result as a clean one, or a message that names the cause (docs/operating/configuration.md)."""
 
 import base64
 import json

@@ -1,4 +1,4 @@
-"""A member exports traces as docs/operating/tracing.md says, to collectors made from OpenTelemetry's own messages."""
+"""A member exports traces as docs/operating/monitoring.md says, to collectors made from OpenTelemetry's own messages."""
 
 import json
 import os

@@ -13,7 +13,7 @@ from harness import ROOT, SERVER_BINARY, moonctl_binary, run
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
 
-PAGE = (ROOT / "docs/plugins/client-patterns.md").read_text()
+PAGE = (ROOT / "docs/generated/client-patterns.md").read_text()
 REQUESTS = dict(re.findall(r"^\| `([a-z-]+)` \| [^|]+ \| ([^|]+) \| [^|]+ \|$", PAGE, re.M))
 WITH_LEASE = {name for name, requests in REQUESTS.items() if "`grant`" in requests}
 NOT_JSON = {"lock", "lock-by-value", "patroni-leader"}

@@ -1,4 +1,4 @@
-"""An index never deletes keys of clients, and keeps the prefix that it has built (docs/plugins/indexes.md)."""
+"""An index never deletes keys of clients, and keeps the prefix that it has built (docs/plugins/scripts.md)."""
 
 import json
 import urllib.request

@@ -1,4 +1,4 @@
-"""Whenever a derived prefix says "ready", it equals what a full rebuild gives (docs/plugins/indexes.md).
+"""Whenever a derived prefix says "ready", it equals what a full rebuild gives (docs/plugins/scripts.md).
 
 Method: a plugin keeps a sum for each team. The test computes the same sums from the sources, at the same revision.
 """

@@ -1,4 +1,4 @@
-"""docs/plugins/first-policy.md works as printed."""
+"""docs/plugins/rules.md works as printed."""
 
 import pytest
 
@@ -6,7 +6,7 @@ from transcripts import Reader
 
 pytestmark = pytest.mark.moonraft
 
-PAGE = "docs/plugins/first-policy.md"
+PAGE = "docs/plugins/rules.md"
 
 
 def test_the_first_policy_passes_its_test_warns_and_then_rejects(tmp_path):

@@ -22,7 +22,7 @@ from procedures import call, concurrently, contents
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(300)]
 
-#: The one kind of index that docs/plugins/indexes.md does not bind.
+#: The one kind of index that docs/plugins/scripts.md does not bind.
 PEOPLE = """
 [[plugin]]
 name = "index"
@@ -110,7 +110,7 @@ def test_the_indexes_of_the_guide_are_exact_although_clients_write_while_they_ar
                 done.wait(0.01)
 
     bindings, done = tmp_path / "plugins.toml", threading.Event()
-    bindings.write_text(re.search(r"```toml\n(.*?)```", (ROOT / "docs/plugins/indexes.md").read_text(), re.S).group(1) + PEOPLE)
+    bindings.write_text(re.search(r"```toml\n(.*?)```", (ROOT / "docs/plugins/scripts.md").read_text(), re.S).group(1) + PEOPLE)
     activate(cluster, ROOT / "plugins/rate-limit")  # An index would limit the size of the delete.
     client.delete(b"/", b"0")
     fill(client, map(user, range(500)))

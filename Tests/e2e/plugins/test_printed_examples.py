@@ -8,8 +8,8 @@ from transcripts import Reader
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(300)]
 
-FIRST, GUIDE, SCRIPTS, INDEXES, SIGN_ON, TOOLS, PATTERNS = (
-    "docs/plugins/%s.md" % name for name in ("first-policy", "guide", "scripts", "indexes", "sign-on", "tools", "client-patterns"))
+RULES, HOOKS, SCRIPTS, DEVELOP = ("docs/plugins/%s.md" % name for name in ("rules", "hooks", "scripts", "develop"))
+PLUGINS, SECURITY = "docs/operating/plugins.md", "docs/operating/security.md"
 
 
 def assert_passes(directory, page, plugin, test):
@@ -20,23 +20,22 @@ def assert_passes(directory, page, plugin, test):
 
 
 def test_a_hook_hides_a_prefix(tmp_path):
-    with Reader(tmp_path, GUIDE) as reader:
+    with Reader(tmp_path, HOOKS) as reader:
         reader.run("moonctl plugin apply private")
-        reader.follow(GUIDE, "Write a hook")
+        reader.follow(HOOKS, "Write a hook")
         reader.run("moonctl get --prefix /public/")
         reader.run("moonctl plugin remove private")
         reader.run("moonctl get --prefix /")
 
 
 def test_the_first_policy_with_the_tools_and_a_shadow(tmp_path):
-    with Reader(tmp_path, FIRST) as reader:
+    with Reader(tmp_path, RULES) as reader:
         reader.run("moonctl plugin apply replicas.lua")
         reader.run("""moonctl put /services/web '{"replicas": 3}'""")
-        reader.follow(TOOLS)
-        reader.follow(PATTERNS)
+        reader.follow(DEVELOP)
         for file in tmp_path.glob("replicas*.lua"):
             file.write_text(file.read_text().replace("10", "20").replace("11", "21"))
-        reader.follow(GUIDE, "Run a new version in shadow mode")
+        reader.follow(PLUGINS, "Run a new version in shadow mode")
         reader.run("moonctl plugin promote replicas")
         reader.run("moonctl plugin activate")
         reader.run("""moonctl put /services/web '{"replicas": 15}'""")
@@ -45,7 +44,7 @@ def test_the_first_policy_with_the_tools_and_a_shadow(tmp_path):
 def test_the_counter(tmp_path):
     with Reader(tmp_path, SCRIPTS) as reader:
         reader.run("moonctl plugin apply counter.lua")
-        reader.follow(SCRIPTS)
+        reader.follow(SCRIPTS, "Procedures")
 
 
 def test_the_timer_deletes_old_reports_in_steps(tmp_path):
@@ -60,7 +59,7 @@ def test_the_timer_deletes_old_reports_in_steps(tmp_path):
 
 
 def test_a_tenant_writes_only_its_own_keys(tmp_path):
-    assert_passes(tmp_path, SIGN_ON, "tenants", """
+    assert_passes(tmp_path, SECURITY, "tenants", """
         local p, ann = t.plugin{}, { user = "ann", claims = { tenant = "shop" } }
         t.allowed(p:write({ rpc = "put", key = "/tenants/shop/a", value = "" }, ann))
         t.denied(p:write({ rpc = "put", key = "/tenants/bank/a", value = "" }, ann), nil, "another tenant")
@@ -68,8 +67,8 @@ def test_a_tenant_writes_only_its_own_keys(tmp_path):
 
 
 def test_the_indexes(tmp_path):
-    with Reader(tmp_path, INDEXES) as reader:
+    with Reader(tmp_path, SCRIPTS) as reader:
         reader.run("moonctl plugin apply %s --bindings plugins.toml" % (ROOT / "plugins/index"))
         eventually(lambda: reader.run("moonctl plugin status").count(": ready.") == 3, 60)
-        reader.follow(INDEXES)
+        reader.follow(SCRIPTS, "Indexes and totals")
         reader.run("moonctl plugin verify")

@@ -1,4 +1,4 @@
-"""Scripts ask other systems (docs/plugins/providers.md). ProviderTests and ProviderStateTests have the rules without sockets."""
+"""Scripts ask other systems (docs/plugins/other-systems.md). ProviderTests and ProviderStateTests have the rules without sockets."""
 
 import itertools
 import json
@@ -63,7 +63,7 @@ def moonctl(member, *arguments, **options):
 def test_the_guide_works_as_printed(binary, tmp_path):
     tickets = {"/api/v1/repos/ops/changes/issues/%d" % number: {"state": state} for number, state in [(41, "closed"), (42, "open")]}
     with Provider(lambda call: (200, tickets[call.path]) if call.path in tickets else (404, b"")) as system:
-        write_printed_files("docs/plugins/providers.md", tmp_path, {"http://127.0.0.1:8000": system.url})
+        write_printed_files("docs/plugins/other-systems.md", tmp_path, {"http://127.0.0.1:8000": system.url})
         for command in ("check", "test"):
             run([SERVER_BINARY, "plugin", command, tmp_path / "plugins/ticket.lua"])
         run([SERVER_BINARY, "plugin", "patterns", tmp_path / "plugins.toml", "--given=/change-ticket=42", '--response=tickets={"state":"open"}'])
@@ -81,7 +81,7 @@ def test_the_guide_works_as_printed(binary, tmp_path):
 
 def test_a_call_without_a_stub_fails_and_a_stub_can_reject(binary, tmp_path):
     stub = 'p:stub("tickets", "/42", { state = "open" })'
-    write_printed_files("docs/plugins/providers.md", tmp_path, {stub: """
+    write_printed_files("docs/plugins/other-systems.md", tmp_path, {stub: """
         local put = { rpc = "put", key = "/production/a", value = "1" }
         t.contains(p:write(put).error, "no response from the provider tickets")
         p:stub("tickets", "/42", nil, 404)
@@ -92,7 +92,7 @@ def test_a_call_without_a_stub_fails_and_a_stub_can_reject(binary, tmp_path):
 
 
 def test_a_stub_that_no_call_could_match_is_an_error(binary, tmp_path):
-    write_printed_files("docs/plugins/providers.md", tmp_path, {'"tickets", "/42"': '"tickets", "42"'})
+    write_printed_files("docs/plugins/other-systems.md", tmp_path, {'"tickets", "/42"': '"tickets", "42"'})
     done = run([SERVER_BINARY, "plugin", "test", tmp_path / "plugins/ticket.lua"], check=False)
     assert done.returncode == 1 and "the path of a stub must begin with a slash" in done.stdout
 

@@ -182,7 +182,7 @@ def test_a_lifetime_does_not_give_a_lock_two_holders(member):
 
 
 def test_clients_send_the_transactions_of_the_table(member, python_etcd3):
-    page = (ROOT / "docs/plugins/client-patterns.md").read_text()
+    page = (ROOT / "docs/generated/client-patterns.md").read_text()
 
     def assert_sent(pattern):
         forms = [pair.key.decode().removeprefix("/forms/") for pair in member.client.prefix(b"/forms/").kvs]

@@ -28,8 +28,8 @@ end)
 
 
 def install_example(directory, url):
-    """Writes the files of docs/plugins/log-stores.md as printed."""
-    write_printed_files("docs/plugins/log-stores.md", directory, {"https://logs.example.com/ingest": url})
+    """Writes the files of docs/plugins/other-systems.md as printed."""
+    write_printed_files("docs/plugins/other-systems.md", directory, {"https://logs.example.com/ingest": url})
 
 
 def test_the_example_passes_its_test(tmp_path):

@@ -1,4 +1,4 @@
-"""Real log stores get every audit record and every change, through a crash of the store (docs/plugins/log-stores.md).
+"""Real log stores get every audit record and every change, through a crash of the store (docs/plugins/audit.md).
 
 The tests of change-feed have the single rules of each format.
 """

@@ -1,6 +1,6 @@
 """A wrong or lost copy during a rolling change from etcd costs no acknowledged write.
 
-Method: switch three members of a real etcd one by one, then follow docs/operating/after-a-mistake.md as printed.
+Method: switch three members of a real etcd one by one, then follow docs/operating/recovery.md as printed.
 """
 
 import shutil

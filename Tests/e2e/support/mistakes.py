@@ -1,4 +1,4 @@
-"""An operator's mistakes, and an operator who follows docs/operating/after-a-mistake.md.
+"""An operator's mistakes, and an operator who follows docs/operating/recovery.md.
 
 `Operator` takes every command out of the page and runs it in a shell. It starts and stops members where the page says so.
 """
@@ -21,7 +21,7 @@ from certificates import Authority
 from harness import ROOT, SERVER_BINARY, Client, eventually, failure, free_port, moonctl_binary, run
 from pods import Pod, Pods
 
-PAGE = ROOT / "docs/operating/after-a-mistake.md"
+PAGE = ROOT / "docs/operating/recovery.md"
 #: Moonraft and etcd both have these flags.
 QUICK_ELECTIONS = ["--heartbeat-interval", "50", "--election-timeout", "500"]
 #: Seconds to wait for an event. Only a test that fails waits this long.

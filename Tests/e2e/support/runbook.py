@@ -8,7 +8,7 @@ from pathlib import Path
 from clusters import ctl
 from harness import eventually, moonctl_binary, refused
 
-RUNBOOK = Path(__file__).resolve().parents[3] / "docs/operating/runbook.md"
+RUNBOOK = Path(__file__).resolve().parents[3] / "docs/generated/runbook.md"
 QUOTA = 16 << 20
 
 

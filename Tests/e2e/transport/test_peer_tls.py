@@ -1,6 +1,6 @@
 """Members talk by TLS: a running cluster changes over to it, and nobody without the right certificate takes part.
 
-Method: three members on loopback with certificates of an authority made for the test. The change follows docs/operating/tls.md,
+Method: three members on loopback with certificates of an authority made for the test. The change follows docs/operating/security.md,
 member by member, while a client writes all the time. Then one member gets wrong certificates, and right ones again.
 """
 

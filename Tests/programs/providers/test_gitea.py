@@ -1,4 +1,4 @@
-"""The policy of docs/plugins/providers.md asks Gitea whether an issue is open."""
+"""The policy of docs/plugins/other-systems.md asks Gitea whether an issue is open."""
 
 import json
 
@@ -54,7 +54,7 @@ def put_with(member, ticket):
 
 def test_a_write_to_production_needs_an_open_issue(start, member_with, tmp_path):
     gitea = Gitea(start, tmp_path)
-    write_printed_files("docs/plugins/providers.md", tmp_path, {"http://127.0.0.1:8000": gitea.url})
+    write_printed_files("docs/plugins/other-systems.md", tmp_path, {"http://127.0.0.1:8000": gitea.url})
     opened, closed = (gitea.change("POST", "/issues", title="More replicas", closed=is_closed)["number"] for is_closed in (False, True))
     gitea.change("POST", "/contents/replicas", content="Mwo=", new_branch="more")
     pull_request = gitea.change("POST", "/pulls", title="More replicas", head="more", base="main")["number"]

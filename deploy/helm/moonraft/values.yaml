@@ -132,7 +132,7 @@ restore:
   # A Secret whose key `identity` holds secret keys of age.
   identitySecret: ""
 
-# More settings, by section and key as in config/moonraft.toml. A change restarts the pods, one at a time. For example:
+# More settings, by section and key as in docs/generated/settings.md. A change restarts the pods, one at a time. For example:
 #   compaction: {auto-retention: 1h}
 #   storage: {quota: 4GiB}
 settings: {}
@@ -152,7 +152,7 @@ monitoring:
     enabled: false
     labels: {}
     # The address of your copy of the runbook.
-    runbookURL: docs/operating/runbook.md
+    runbookURL: docs/generated/runbook.md
 
 # Whether members run on different nodes and in different zones: required, preferred or none.
 spread:

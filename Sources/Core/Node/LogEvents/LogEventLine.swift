@@ -1,5 +1,5 @@
 // Log lines for log events. All messages of the core are in this file. `make docs` copies the comments that begin with
-// "Meaning" into docs/operating/reading-the-log.md.
+// "Meaning" into docs/generated/log-messages.md.
 //
 // Field names follow etcd where etcd has the field. The message says what happened, `reason` says why, and `advice`
 // says what to do about it.
@@ -39,7 +39,7 @@ package struct LogEventLine: Sendable {
         case .leaderLost(let leader, let term, let loss):
             let (level, reason) = Self.text(loss)
             // Meaning (info, warn, error): This member knows no leader, has stopped leading, or has
-            // [handed over](members.md#which-member-leads). If no `leader elected` follows, check that a majority is
+            // [handed over](../operating/cluster.md#which-member-leads). If no `leader elected` follows, check that a majority is
             // running.
             self.init(level, "leader lost")
             add("leader", leader)
@@ -107,7 +107,7 @@ package struct LogEventLine: Sendable {
             if !change.role.isEmpty { add("role", change.role.text) }
             add("by", by)
         case .pluginsProposed(let set, let by):
-            // Meaning: The members are checking a new [set of shared plugins](plugins.md#one-set-for-all-members).
+            // Meaning: The members are checking a new [set of shared plugins](../operating/plugins.md#one-set-for-all-members).
             self.init(.info, "checking a plugin set")
             add("set", count: set)
             add("by", by)
@@ -174,7 +174,7 @@ package struct LogEventLine: Sendable {
         // Damaged data.
         case .recordDamaged(let revision, let key, let isRepairable):
             // Meaning: A stored value fails its checks. See
-            // [A damaged database](disaster-recovery.md#a-damaged-database).
+            // [A damaged database](../operating/recovery.md#a-damaged-database).
             self.init(.error, "a record is damaged")
             if let key { add("key", Self.escaped(key)) }
             add("revision", count: revision)
@@ -184,7 +184,7 @@ package struct LogEventLine: Sendable {
             }
         case .databaseDamaged(let reason, let isRepairable):
             // Meaning: The file fails its checks, or its data differs from the majority's. See
-            // [A damaged database](disaster-recovery.md#a-damaged-database).
+            // [A damaged database](../operating/recovery.md#a-damaged-database).
             self.init(.error, "the database is damaged")
             add("reason", reason)
             if !isRepairable { add("advice", "check the disk, and restore a backup. This member may not start again") }
@@ -200,7 +200,7 @@ package struct LogEventLine: Sendable {
             add("took", time: since)
             if let leader { add("leader", leader) }
             add("reason", isLeader ? "no member has an intact and current copy" : "no snapshot has arrived yet")
-            add("advice", "see \"A damaged database\" in docs/operating/disaster-recovery.md")
+            add("advice", "see \"A damaged database\" in docs/operating/recovery.md")
         case .repairRequested(let member):
             // Meaning: This leader is repairing the database of another member.
             self.init(.warning, "sending a snapshot to a damaged member")
@@ -219,7 +219,7 @@ package struct LogEventLine: Sendable {
             if end.lease != 0 { add("lease", end.lease.hexadecimal) }
             add("keys", "\(end.keys)")
         case .featureLevelRaised(let level):
-            // Meaning: The [upgrade](cluster.md#upgrade) is final, and members of earlier releases are now rejected.
+            // Meaning: The [upgrade](../operating/cluster.md#upgrade) is final, and members of earlier releases are now rejected.
             self.init(.info, "raised the feature level")
             add("feature_level", level.description)
 
@@ -233,7 +233,7 @@ package struct LogEventLine: Sendable {
             add("expected-duration", time: limit)
             add("advice", "writes wait for this disk: look for other programs that use it")
         case .diskFull:
-            // Meaning: This member has [no room for writes that add data](sizing.md#a-full-disk). Follow `advice`.
+            // Meaning: This member has [no room for writes that add data](../operating/sizing.md#a-full-disk). Follow `advice`.
             self.init(.error, "the disk is full")
             add("reason", "writes that add data are rejected unless a majority of the members has room")
             add("advice", "free space or enlarge the volume; or delete keys and compact")
@@ -257,7 +257,7 @@ package struct LogEventLine: Sendable {
             add("expected-duration", time: limit)
         case .slowRequest(let request):
             // Meaning: A request took longer than `log.slow-request`. Its fields show
-            // [where the time went](#slow-requests).
+            // [where the time went](../operating/monitoring.md#slow-requests).
             self.init(.warning, "slow request")
             add(request)
         case .requestRejected(let request):
@@ -315,7 +315,7 @@ package struct LogEventLine: Sendable {
             add("reason", "a sector of this write is missing, as after a power failure before its acknowledgement")
         case .damagedLogDiscarded(let reason, let isSoleVoter):
             // Meaning: A part of the log was unreadable, and may have held acknowledged writes. See
-            // [A damaged log](disaster-recovery.md#a-damaged-log).
+            // [A damaged log](../operating/recovery.md#a-damaged-log).
             self.init(.error, "discarded a damaged part of the log")
             add("reason", reason)
             add(
@@ -330,7 +330,7 @@ package struct LogEventLine: Sendable {
                 "waiting-for",
                 members.map { $0.name.isEmpty ? $0.id.description : $0.name }.joined(separator: ","))
             add("reason", "these members may have the only copy of an acknowledged write")
-            add("advice", "start them, or see \"A damaged log\" in docs/operating/disaster-recovery.md")
+            add("advice", "start them, or see \"A damaged log\" in docs/operating/recovery.md")
         case .logRepaired(let took):
             // Meaning: This member has received the entries that were lost from its damaged log.
             self.init(.info, "log repaired")
@@ -419,7 +419,7 @@ package struct LogEventLine: Sendable {
     // MARK: Texts
 
     private static func text(_ change: Command.Kind) -> String {
-        // Meaning (info): The client in `by` has changed [users, roles or authentication](users-and-roles.md). If you
+        // Meaning (info): The client in `by` has changed [users, roles or authentication](../operating/security.md#users-and-roles). If you
         // did not turn authentication off yourself, investigate: all clients may now read and write everything.
         switch change {
         case .authEnable: "authentication is on"
@@ -468,10 +468,10 @@ extension LogEventLine {
             "writes are rejected: compact, or raise storage.quota (limits.memory for the key index), then run moonctl alarm disarm"
         case .corrupt, .dispute:
             "writes are rejected, because the members' data differ. This member may be the one that is right: see "
-                + "\"The members differ\" in docs/operating/after-a-mistake.md"
+                + "\"The members differ\" in docs/operating/recovery.md"
         case .otherLineage:
             "this member has writes that the cluster lacks, and may have their only copy. The cluster goes on without it. "
-                + "See \"Two lineages\" in docs/operating/after-a-mistake.md, then run moonctl alarm disarm"
+                + "See \"Two lineages\" in docs/operating/recovery.md, then run moonctl alarm disarm"
         }
     }
 

@@ -18,7 +18,7 @@ package struct IncarnationStore {
         do throws(DiskError) { content = try file.read() } catch {
             if case .system = error.reason { throw error }
             throw RecoveryError(
-                description: "\(error); see \"Other damaged files\" in docs/operating/disaster-recovery.md")
+                description: "\(error); see \"Other damaged files\" in docs/operating/recovery.md")
         }
         guard let stored = try? Format_Incarnations(serializedBytes: content ?? []),
             let incarnations = IncarnationTable(stored.entries)

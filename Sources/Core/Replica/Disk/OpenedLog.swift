@@ -70,7 +70,7 @@ package struct OpenedLog {
     }
 
     private static let advice = """
-        Acknowledged writes may be in the damaged part; see "A damaged log" in docs/operating/disaster-recovery.md
+        Acknowledged writes may be in the damaged part; see "A damaged log" in docs/operating/recovery.md
         """
 }
 

@@ -186,7 +186,7 @@ package struct Recovered {
                     description: """
                         the log in "\(options.walDirectory)" belongs to an initial member, but the backend is \
                         empty. Restore a backup if it was the only member; otherwise replace the member (see \
-                        docs/operating/disaster-recovery.md)
+                        docs/operating/recovery.md)
                         """)
             }
             try found(machine, members, host: host)

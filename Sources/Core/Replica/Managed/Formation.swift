@@ -156,7 +156,7 @@ package struct Formation: Sendable {
 extension Formation.WaitReason: CustomStringConvertible {
     /// The reason, and what the operator can do.
     package var description: String {
-        let advice = "see \"When the quorum is lost\" in docs/operating/managed-membership.md"
+        let advice = "see \"When the quorum is lost\" in docs/operating/cluster.md"
         return switch self {
         case .unwanted(let size): "this member is not among the first \(size); it joins when cluster.size includes it"
         case .noResponse(let members):

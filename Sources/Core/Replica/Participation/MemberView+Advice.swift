@@ -4,8 +4,8 @@ import MoonraftBase
 import MoonraftRaftCore
 
 extension MemberView {
-    static let lostDiskAdvice = "see \"A member that lost its disk\" in docs/operating/members.md"
-    static let mistakesPage = "docs/operating/after-a-mistake.md"
+    static let lostDiskAdvice = "see \"A member that lost its disk\" in docs/operating/cluster.md"
+    static let mistakesPage = "docs/operating/recovery.md"
 
     /// The command that replaces a member.
     func replacement(of id: MemberID) -> String {

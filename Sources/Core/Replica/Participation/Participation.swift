@@ -138,7 +138,7 @@ struct Participation {
                 decision.warnings.append(
                     """
                     \(view.describe(hello.peer)) already belongs to another cluster, so this member does not begin a new one. \
-                    To join that cluster, empty this data directory and see "Add a member" in docs/operating/members.md
+                    To join that cluster, empty this data directory and see "Add a member" in docs/operating/cluster.md
                     """)
             }
             return decision

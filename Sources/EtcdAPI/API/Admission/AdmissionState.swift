@@ -39,7 +39,7 @@ package enum AdmissionCheck {
     /// The user has the permissions for the request as it is now.
     case permissions
 
-    /// The checks of the plugins, in the order of docs/plugins/guide.md#order-of-a-request.
+    /// The checks of the plugins, in the order of docs/plugins/hooks.md#order-of-a-request.
     static let hooks: [Self] = [
         .identity, .leaseKeys, .authz, .admitMutate, .chosenLeases, .admitValidate, .conflicts, .audit,
     ]

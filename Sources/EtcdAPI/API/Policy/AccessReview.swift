@@ -1,4 +1,4 @@
-// Asks the plugins again about streams that they have admitted (docs/operating/users-and-roles.md, "When access ends").
+// Asks the plugins again about streams that they have admitted (docs/operating/security.md, "When access ends").
 //
 // A change of the cluster's users and roles is an event, which streams handle at once. Nothing announces that a token has
 // expired, or that a hook would now decide differently.

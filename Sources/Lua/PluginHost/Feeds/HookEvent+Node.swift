@@ -1,4 +1,4 @@
-// Converts node events into events for `on_event` (docs/plugins/reference/sinks.md#events).
+// Converts node events into events for `on_event` (docs/plugins/other-systems.md#events).
 
 import MoonraftBase
 import MoonraftMVCC

@@ -1,4 +1,4 @@
-/// Decides how much a record says about each of its operations (docs/plugins/reference/sinks.md, `sink:records`). A pure
+/// Decides how much a record says about each of its operations (docs/plugins/other-systems.md, `sink:records`). A pure
 /// value.
 ///
 /// The first rule that matches an operation sets its level. So a client cannot hide a write in a transaction with other

@@ -1,7 +1,7 @@
 import MoonraftBase
 import MoonraftText
 
-/// One stage of one request, as the `audit` hooks see it (docs/plugins/reference/sinks.md). The caller never adds a password or
+/// One stage of one request, as the `audit` hooks see it (docs/plugins/other-systems.md). The caller never adds a password or
 /// a token.
 package struct AuditRecord: Sendable {
     package typealias Stage = PluginMatch.Stage

@@ -1,5 +1,5 @@
 // Updates metrics from audit records without Lua code for each record. `metric:from_records` adds a rule in `init`
-// (docs/plugins/reference/libraries.md#metrics).
+// (docs/plugins/develop.md#metrics).
 
 /// How one metric is computed from records.
 package struct RecordRule: Sendable {

@@ -1,5 +1,5 @@
 // The fields of `rec` that only an audit record has. This table yields what the sandbox shows to Lua, the types for editors,
-// the values that plugin tests may give, and the table in docs/plugins/reference/sinks.md (`make docs`).
+// the values that plugin tests may give, and the table in docs/plugins/other-systems.md (`make docs`).
 //
 // To add a field: add it to `AuditRecord`, here, and to the record's JSON (AuditRecordJSON.swift). `RecordFieldTests` names
 // the one that is missing.
@@ -47,7 +47,7 @@ package struct RecordField: Sendable {
             "id of the request, the same in both stages and in [the client's error](hooks.md#what-the-client-sees)"),
         .init(
             "trace_id", .text(luaType: "string?", { $0.traceID }, { $0.traceID = $1 }),
-            "id of the request's [trace](../../operating/tracing.md), if it is sampled"),
+            "id of the request's [trace](../operating/monitoring.md#traces), if it is sampled"),
         .init(
             "stage",
             .text(
@@ -64,7 +64,7 @@ package struct RecordField: Sendable {
         .init("message", .text(luaType: "string?", { $0.message }, { $0.message = $1 }), "the message of that status"),
         .init(
             "rebuilt", .boolean({ $0.isRebuilt }, { $0.isRebuilt = $1 }),
-            "true if it was [made from the history](../audit.md#rebuilt-records), because the original may be lost"),
+            "true if it was [made from the history](audit.md#rebuilt-records), because the original may be lost"),
         .init(
             "branch",
             .text(

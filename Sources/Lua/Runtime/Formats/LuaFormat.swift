@@ -2,7 +2,7 @@ import MoonraftPluginSinks
 import MoonraftText
 import Synchronization
 
-/// Runs the format of one sink in a VM of its own (docs/plugins/log-stores.md), so it delays neither requests nor other
+/// Runs the format of one sink in a VM of its own (docs/plugins/other-systems.md), so it delays neither requests nor other
 /// sinks. That VM runs the plugin's `init` to get the functions, but opens no sink.
 final class LuaFormat: BatchFormat {
     private struct State {

@@ -2,7 +2,7 @@ import CMoonraftLua
 import MoonraftPluginSinks
 import MoonraftText
 
-/// Sends the changes of keys to sinks without Lua (`hook.changes`, docs/plugins/reference/sinks.md). Confined to the VM's thread.
+/// Sends the changes of keys to sinks without Lua (`hook.changes`, docs/plugins/other-systems.md). Confined to the VM's thread.
 final class ChangeFunctions {
     private static let maxWriters = 8
 

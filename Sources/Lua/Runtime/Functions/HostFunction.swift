@@ -1,7 +1,7 @@
 import CMoonraftLua
 
 /// The functions that the host offers to scripts. Their definitions say where they may be called and which capability
-/// they need. The VMs, the editor types and docs/plugins/functions.md are generated from them.
+/// they need. The VMs, the editor types and docs/generated/functions.md are generated from them.
 package enum HostFunction: Int32, CaseIterable {
     case logDebug, logInfo, logWarn, logError
     case ruleValidate, ruleMutate, ruleObserve, declare

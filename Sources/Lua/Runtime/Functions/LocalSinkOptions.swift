@@ -1,6 +1,6 @@
 import MoonraftPluginSinks
 
-/// Reads the options of a file or of standard output (docs/plugins/reference/sinks.md, `sink.open`), except those of the chain,
+/// Reads the options of a file or of standard output (docs/plugins/other-systems.md, `sink.open`), except those of the chain,
 /// which all sinks have.
 struct LocalSinkOptions {
     private let context: VMContext

@@ -1,4 +1,4 @@
-/// Reads the rules of `metric:from_records` (docs/plugins/reference/libraries.md#metrics).
+/// Reads the rules of `metric:from_records` (docs/plugins/develop.md#metrics).
 extension RecordCounter {
     /// Adds what a script declared for a metric.
     package mutating func add(_ rule: LuaValue, metric: Int, _ declaration: MetricDeclaration) throws(HostError) {

@@ -1,4 +1,4 @@
-/// Reads the options of `rec:json` and `sink:records` (docs/plugins/reference/sinks.md#audit-records).
+/// Reads the options of `rec:json` and `sink:records` (docs/plugins/other-systems.md#audit-records).
 struct RecordOptions {
     private static let maxRules = 256
 

@@ -5,7 +5,7 @@ import MoonraftStateMachine
 /// Runs the request hooks of one event loop, or of the worker that checks passwords. It has one VM for each binding and
 /// needs no lock. Confined to its owner's thread.
 ///
-/// Give it the ``HookState`` of a request, and call the stages in the order of docs/plugins/guide.md. The state then has the
+/// Give it the ``HookState`` of a request, and call the stages in the order of docs/plugins/hooks.md. The state then has the
 /// decisions for the audit record.
 package final class HookChain {
     package let set: PluginSet

@@ -1,4 +1,4 @@
-// The host's metrics about plugins (docs/plugins/reference/sandbox.md#host-metrics).
+// The host's metrics about plugins (docs/plugins/develop.md#host-metrics).
 
 import MoonraftMetrics
 

@@ -2,7 +2,7 @@ import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
 
-/// An event as `on_event` gets it (docs/plugins/reference/sinks.md#events).
+/// An event as `on_event` gets it (docs/plugins/other-systems.md#events).
 package struct HookEvent: Sendable {
     /// A key before or after a change.
     package enum Side: Sendable {

@@ -1,6 +1,6 @@
 // The table of hooks. It yields the names that manifests and the sandbox accept, the VM of each hook and the functions that it
 // may call, the arguments that the lint knows, the types for editors, the methods of `t.plugin`, and the table in
-// docs/plugins/reference/hooks.md.
+// docs/plugins/hooks.md.
 //
 // To add a hook that no request waits for: append a case and its row, call `EventHooks.run` on the plugin thread
 // (PluginHost/PluginThread.swift), and run `make docs`. A hook on the path of a request also needs its place in `HookChain`.

@@ -3,7 +3,7 @@
 
 import MoonraftKVCodec
 
-/// One operation of a request. docs/plugins/reference/hooks.md#operations lists the fields of each kind.
+/// One operation of a request. docs/plugins/hooks.md#operations lists the fields of each kind.
 package struct PluginOp: Sendable, Equatable {
     package enum Kind: UInt8, CaseIterable, Sendable {
         case put, range, deleteRange, compare, watch

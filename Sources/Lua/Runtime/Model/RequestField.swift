@@ -1,5 +1,5 @@
 // The fields of `req`, apart from those of its first operation. This table yields what the sandbox shows to Lua, the names that
-// the lint knows, the types for editors, the values that plugin tests may give, and the table in docs/plugins/reference/hooks.md.
+// the lint knows, the types for editors, the values that plugin tests may give, and the table in docs/plugins/hooks.md.
 //
 // To add a field: add a property to `PluginRequest`, set it in API/Policy/RequestOps.swift, append a row here, and run
 // `make docs`.
@@ -33,7 +33,7 @@ extension PluginRequest {
                 member's id in hex. `alarm`: the change, such as `deactivate nospace`; empty for a query. \
                 Calls about users and roles: the user or role, and what it gets or loses, such as \
                 `reader read a/ a0`. `status`: empty, or `console figures`, `console activity` or `console viewer` if the \
-                [console](../../operating/console.md) asks
+                [console](../operating/monitoring.md#the-console) asks
                 """
             ) { $0.name = $1.string ?? "" })
     }

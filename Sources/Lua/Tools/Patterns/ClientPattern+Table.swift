@@ -1,4 +1,4 @@
-// What real clients send. `make docs` writes this table into docs/plugins/client-patterns.md.
+// What real clients send. `make docs` writes this table into docs/generated/client-patterns.md.
 //
 // Each row names the source files that it is taken from. Reads that cannot change the outcome are left out.
 // Every pattern also requires that a key keeps the lease that its client has given it, and gets none otherwise.

@@ -2,7 +2,7 @@ import FoundationEssentials
 import Glibc
 import MoonraftPluginRuntime
 
-/// Runs the tests of a plugin package (docs/plugins/reference/testing.md). It counts instructions exactly, so calls take longer than
+/// Runs the tests of a plugin package (docs/plugins/develop.md). It counts instructions exactly, so calls take longer than
 /// in a node.
 package enum PluginTestRunner {
     /// Runs every `tests/*_test.lua` of the package at `path`.

@@ -3,10 +3,9 @@ import MoonraftMetrics
 import MoonraftModuleKit
 import MoonraftProgress
 
-/// The checks of this module and of all others. `moonctl doctor`, the console, `alerts.yml` and the index of the runbook come
-/// from it.
+/// The checks of this module and of all others. `moonctl doctor`, the console, `alerts.yml` and the runbook come from it.
 package struct CheckTable: Sendable {
-    static let runbook = "docs/operating/runbook.md"
+    static let runbook = "docs/generated/runbook.md"
     /// The most symptoms of one check on one member.
     private static let maxSymptoms = 5
 

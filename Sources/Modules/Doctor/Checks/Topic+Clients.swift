@@ -10,6 +10,11 @@ extension Topic {
     private static let longLockWaitSeconds: Int64 = 20
 
     static let clients: [Topic] = [
+        // Runbook: Common causes are a loop without a pause, and repeated lists without a cache. The client may also
+        // only have moved here from another member.
+        //
+        // `moonctl top` and the view Load of the console rank users, addresses, prefixes and plugins. The numbers of a
+        // small client can be too low, and watches count for no prefix.
         Topic(
             .clients,
             title: "One client causes the load",
@@ -100,6 +105,18 @@ extension Topic {
                             summary: "A watcher on {{ $labels.instance }} does not catch up.")
                     ])
             ]),
+        // Runbook: A holder that hangs but still renews its lease keeps its lock for ever. Find the holder, and end the
+        // lock:
+        //
+        //     moonctl list locks
+        //     moonctl end lock jobs/nightly
+        //
+        // The holder learns of that only at its next renewal, so stop it first if it may still be working. `list` and
+        // `end` also take elections, leases, watchers and connections, and cover all members.
+        //
+        // The list has the locks of etcd's services, its Go client, the Swift library and python-etcd3. For other
+        // conventions, such as those of tooz, etcd3gw or Patroni, with which it has not been tested,
+        // `moonctl list leases PREFIX` finds the owner of a key.
         Topic(
             .clients,
             title: "Clients wait for a lock",
@@ -130,6 +147,21 @@ extension Topic {
                             summary: "Clients have waited long for a lock.")
                     ])
             ]),
+        // Runbook: The calls of these clients succeed, so their own logs and the metrics of errors show nothing.
+        // `silent-trouble` names the client and the sign:
+        //
+        // | Sign | From | What helps |
+        // |---|---|---|
+        // | A lease expires while its client is connected, or is renewed after its end | one lease that was renewed twice, or two late renewals | The client hangs or renews too rarely, and has lost its keys and locks |
+        // | The comparisons of transactions fail again on the same key within a second | 5 a second, and half of the calls | Read the key again and wait before a retry, or use a lock |
+        // | Writes store the same value again within 250 ms | 5 a second, and half of the calls | Skip such writes. A controller may be reacting to its own events |
+        // | The same read repeats | 100 a second | Watch the keys |
+        // | The same range of 500 keys or 1 MiB is listed again | every 2 s | List once, and then watch |
+        // | The same watcher is created again | 10 a second | Keep the watch open |
+        // | Plugins send warnings | 15 a minute | Fix the client before the rule is enforced |
+        //
+        // A rate must last for ten seconds. The first two signs are warnings, and the others only information. To find
+        // repetitions, each event loop examines about 250 requests a second, so a busy member can miss a rare one.
         Topic(
             .clients,
             title: "A client is in trouble without an error",
@@ -148,6 +180,18 @@ extension Topic {
                         )
                     ])
             ]),
+        // Runbook: `moonctl doctor` names the client, the reason or plugin, and what changed just before. In the
+        // metrics, the code shows where the problem is:
+        //
+        // | Code | Usual reason |
+        // |---|---|
+        // | Unavailable | There is no leader, or it changed. The client retries. |
+        // | ResourceExhausted | [The database is full](#the-database-is-full), or a request reached one of the [limits](../operating/sizing.md#limits). |
+        // | DeadlineExceeded | The client did not wait long enough for a large range, or the disk is slow. |
+        // | Unknown, `too many requests` | There is more work than one of the limits allows. |
+        // | PermissionDenied | The user lacks a permission. [The log says which](../operating/security.md#required-permissions). |
+        // | Unauthenticated | A token is no longer valid, for example because the member was restarted. The client logs in again. |
+        // | InvalidArgument, `user name is empty` | A client does not log in although authentication is enabled. |
         Topic(
             .clients,
             title: "Requests are slow or fail",

@@ -5,6 +5,12 @@ import MoonraftModuleKit
 
 extension Topic {
     static let limits: [Topic] = [
+        // Runbook: `moonctl top` lists each resource with its use, its limit and its largest user, and `moonctl doctor`
+        // says what to do. If many keys were deleted by mistake, [undo that](../operating/backups.md#undo-a-prefix)
+        // before the next compaction.
+        //
+        // `fast-change` reports a number that has doubled, or keys that have lost a quarter, within five minutes. It
+        // cannot know whether that was intended, and it misses a slower leak.
         Topic(
             .limits,
             title: "A resource is near its limit or changes fast",

@@ -11,6 +11,8 @@ extension Threshold {
 
 extension Topic {
     static let log: [Topic] = [
+        // Runbook: The check quotes the latest error of the last five minutes that no other check covers.
+        // [Log messages](log-messages.md) explains the lines.
         Topic(
             .members,
             title: "The log has another error",

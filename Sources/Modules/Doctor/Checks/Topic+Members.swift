@@ -14,6 +14,9 @@ extension Threshold {
 
 extension Topic {
     static let members: [Topic] = [
+        // Runbook: Without a quorum, the console and `moonctl doctor` sign an administrator in
+        // [only for diagnostics](../../SECURITY.md#diagnostics-without-a-quorum). If a majority is permanently lost,
+        // [continue with the survivor](../operating/recovery.md#quorum-lost-one-member-is-left).
         Topic(
             .members,
             title: "No leader",
@@ -73,6 +76,7 @@ extension Topic {
                             summary: "{{ $labels.instance }} knows of no leader.")
                     ]),
             ]),
+        // Runbook: See [Replace a dead member](../operating/cluster.md#replace-a-dead-member).
         Topic(
             .members,
             title: "A member is down",
@@ -95,6 +99,8 @@ extension Topic {
                             summary: "{{ $labels.instance }} does not respond.")
                     ])
             ]),
+        // Runbook: The member cannot tell SIGKILL from a trap. Ask `journalctl` or `kubectl describe pod` for the
+        // signal.
         Topic(
             .members,
             title: "A member has crashed",
@@ -111,6 +117,9 @@ extension Topic {
                             summary: "{{ $labels.instance }} has restarted after a crash.")
                     ])
             ]),
+        // Runbook: For `link-broken`, check the network, the firewall, the peer URLs and the peer certificates. Each
+        // member dials every other one, so a link can fail one way. A link that drops only large packets shows as
+        // unstable, so check the MTU too. Restart no other member meanwhile, because that can cost the quorum.
         Topic(
             .members,
             title: "A running member cannot be reached",
@@ -136,6 +145,8 @@ extension Topic {
                     // Only a client can see this. If Prometheus scrapes that URL, MoonraftMemberDown fires.
                     alerts: []),
             ]),
+        // Runbook: The usual cause is that [its disk hangs](../operating/recovery.md#a-disk-hangs). The member accepts
+        // no gRPC calls, so use its own console or its page `/readyz`.
         Topic(
             .members,
             title: "A member has stalled",
@@ -178,6 +189,7 @@ extension Topic {
                                 "{{ $labels.instance }} has not examined itself for {{ humanizeDuration $value }}.")
                     ]),
             ]),
+        // Runbook: Follow [Two lineages](../operating/recovery.md#two-lineages).
         Topic(
             .members,
             title: "A member has another lineage",
@@ -203,6 +215,11 @@ extension Topic {
                             summary: "{{ $labels.instance }} has another lineage than its cluster, and serves nobody.")
                     ])
             ]),
+        // Runbook: The members run, but wait for something: for the other members of a
+        // [new cluster](../operating/cluster.md#managed-membership), for the end of a
+        // [migration](../getting-started/from-etcd.md#migrate), or for their
+        // [declared users](../operating/security.md#let-the-members-read-the-file). `curl http://127.0.0.1:2379/readyz`
+        // says which.
         Topic(
             .members,
             title: "The cluster serves no clients yet",
@@ -227,6 +244,13 @@ extension Topic {
                             summary: "{{ $labels.instance }} serves no clients, because its cluster is not ready.")
                     ])
             ]),
+        // Runbook: If syncs take longer than the election timeout, raise `raft.election-timeout` and leave pre-vote on,
+        // or an election can take minutes. A proxy that carries all connections of the leader, such as a sidecar,
+        // causes an election when it restarts, unless you move the leader first.
+        //
+        // Between distant sites, set `--heartbeat-interval` to the round-trip time and `--election-timeout` to ten
+        // times that, on all members. Three distant voters with fast disks write faster with
+        // [`raft.commit-offers`](../internals/replication.md#commit-offers).
         Topic(
             .members,
             title: "The leader changes often",
@@ -310,6 +334,11 @@ extension Topic {
                             summary: "Member {{ $labels.To }} is {{ humanizeDuration $value }} behind the leader.")
                     ])
             ]),
+        // Runbook: Compare `etcd_network_peer_round_trip_time_seconds` between the members. It should be far below the
+        // heartbeat interval.
+        //
+        // Packet loss slows large values down, but causes no election. With loss, TCP's congestion control decides the
+        // throughput: `net.ipv4.tcp_congestion_control=bbr` is much faster than `cubic`.
         Topic(
             .members,
             title: "The network is slow",
@@ -330,6 +359,9 @@ extension Topic {
                             summary: "The network between {{ $labels.instance }} and another member is slow.")
                     ])
             ]),
+        // Runbook: Elections, leases and periodic compaction use monotonic clocks, and are not affected. The
+        // [times of revisions](../operating/backups.md#times) come from the leader's wall clock. Certificates, tokens
+        // and the timers of plugins depend on wall clocks too.
         Topic(
             .members,
             title: "The clocks differ",
@@ -346,6 +378,9 @@ extension Topic {
                             summary: "The clocks of {{ $labels.instance }} and member {{ $labels.To }} differ.")
                     ])
             ]),
+        // Runbook: Members compare their local plugins, trusted authorities, revocation lists and the key for signed
+        // tokens. Only doctor compares the last three, so they have no alert. A difference is normal while you replace
+        // a file on one member after the other. The code and the bindings of plugins need SIGHUP after a correction.
         Topic(
             .members,
             title: "Members have different files",
@@ -377,6 +412,7 @@ extension Topic {
                             summary: "The file of users of {{ $labels.instance }} differs from the cluster.")
                     ]),
             ]),
+        // Runbook: Four voters survive only one failure, as three do, and two voters survive none.
         Topic(
             .members,
             title: "The number of voters is even",

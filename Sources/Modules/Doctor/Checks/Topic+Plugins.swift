@@ -8,6 +8,16 @@ extension Topic {
     private static let feedLag = Threshold(.pluginEventLagSeconds, above: 60)
 
     static let plugins: [Topic] = [
+        // Runbook: The log and `moonctl plugin status` have the first error, and `moonraft check` with the member's
+        // configuration names every plugin that fails. Nobody can log in meanwhile, so run `moonctl` on the
+        // [admin socket](../operating/plugins.md#who-may-manage-plugins).
+        //
+        // | Cause | What to do |
+        // |---|---|
+        // | A file is missing beside the member's configuration file | Add it. The member recovers within five seconds |
+        // | The member's file binds a plugin with the same id | Correct the file, and restart the member |
+        // | A stored plugin was written for an earlier release | Push new versions of all plugins that fail in one `moonctl plugin push`, with `--bindings` if their settings change, and activate that set |
+        // | The set was activated by mistake | `moonctl plugin rollback`, or `moonctl plugin deactivate` if no set was active before it. Without a set, its policies are off |
         Topic(
             .plugins,
             title: "Plugins are missing",
@@ -32,6 +42,9 @@ extension Topic {
                                 "{{ $labels.instance }} cannot load the plugins of the cluster and rejects requests.")
                     ])
             ]),
+        // Runbook: Requests that a failing hook must evaluate are rejected, unless its
+        // [failure policy](../plugins/hooks.md#failure-policies) is `open`. They then pass unchecked. If a budget is
+        // the cause, raise it in `[plugin.budget]`. If the errors began with a new set, use `moonctl plugin rollback`.
         Topic(
             .plugins,
             title: "A plugin fails",
@@ -90,6 +103,7 @@ extension Topic {
                             summary: "The plugin {{ $labels.plugin }} on {{ $labels.instance }} reports a problem.")
                     ]),
             ]),
+        // Runbook: See [Keep hooks fast](../plugins/hooks.md#keep-hooks-fast).
         Topic(
             .plugins,
             title: "A plugin is slow",
@@ -132,6 +146,10 @@ extension Topic {
                             summary: "A plugin on {{ $labels.instance }} delays requests.")
                     ])
             ]),
+        // Runbook: A lease has expired, and the plugin that [follows its keys](../plugins/scripts.md#when-keys-end) has
+        // failed or was too slow, so what it keeps about them is now wrong. A job that reads the missed keys from the
+        // history must run before their revision is compacted. The alert ends when a job that declares `repairs` has
+        // run completely, or when the plugin is unbound.
         Topic(
             .plugins,
             title: "A plugin has missed keys",
@@ -155,6 +173,16 @@ extension Topic {
                             summary: "Keys have ended without the writes of the plugin {{ $labels.plugin }}.")
                     ])
             ]),
+        // Runbook: An index or a total is [stale or being built](../plugins/scripts.md#when-they-are-rebuilt). That is
+        // normal for a while after a migration or a change of its plugin. A unique field can reject writes meanwhile.
+        // If it lasts, look at the job in `moonctl plugin status`:
+        //
+        // | The job | Do this |
+        // |---|---|
+        // | fails | find the cause with `moonctl plugin errors` |
+        // | is cancelled | `moonctl plugin run PLUGIN/JOB` |
+        // | has found keys that the plugin has not written | choose another prefix, or [delete them](../plugins/scripts.md#a-prefix-that-has-keys-of-clients) |
+        // | begins again and again | writes bypass the hook. It fails with the policy `open`, or [members have different plugins](#members-have-different-files) |
         Topic(
             .plugins,
             title: "Derived keys are not ready",
@@ -179,6 +207,10 @@ extension Topic {
                             summary: "The derived keys of the plugin {{ $labels.plugin }} are not ready.")
                     ])
             ]),
+        // Runbook: The disk of `DATA/sinks` is full, fails or [stalls](../plugins/audit.md#a-stalled-disk), or too many
+        // records wait for a [receiver](#a-webhook-or-syslog-server-gets-nothing). `/readyz?verbose` and the log give
+        // the reason. The member rejects requests that need a record, and continues without a restart when the cause is
+        // gone.
         Topic(
             .plugins,
             title: "Audit records cannot be written",
@@ -224,6 +256,12 @@ extension Topic {
                                 "Audit records and change feeds on {{ $labels.instance }} wait for a stalled disk.")
                     ]),
             ]),
+        // Runbook:
+        // - `moonraft_plugin_audit_gaps_total`: a required *completed* record was not written. The *decided* record exists.
+        // - `moonraft_plugin_audit_dropped_total`: too many records waited, because the disk was stalled or too slow. Or an
+        //   activated audit plugin did not start on this member.
+        // - `moonraft_plugin_sink_errors_total`: a write failed; `audit sink failed` in the log has the error. A best-effort audit has lost
+        //   those records. A change feed repeats its events.
         Topic(
             .plugins,
             title: "The audit has a gap",
@@ -278,6 +316,16 @@ extension Topic {
                                 """)
                     ]),
             ]),
+        // Runbook: `curl http://127.0.0.1:2379/readyz?verbose` shows how far each feed is behind. The log line
+        // `change feed waits` has a plugin's reason, and `moonctl sink status` a receiver's. A change is safe as long
+        // as its revision is in the history, so fix the cause before the next compaction.
+        //
+        // - **The plugin rejects events,** for example because its disk is full. The feed resumes by itself when the cause is gone.
+        // - **The hook fails on every event.** Fix the plugin and reload it. `hook failed` in the log has the error.
+        // - **The hook failed on one event,** and the feed skipped it. The log names the event. If the hook exceeded a budget,
+        //   raise `[plugin.budget]`.
+        // - **Changes were compacted** before the feed could read them. Keep more history with `--auto-compaction-retention`.
+        //   Programs that read the feed must read the keys again.
         Topic(
             .plugins,
             title: "A change feed is behind",

@@ -8,6 +8,9 @@ extension Topic {
     private static let certificateNoticeDays = 14
 
     static let security: [Topic] = [
+        // Runbook: If a CA certificate in `trusted-ca-file` expires, so does every certificate that it has signed;
+        // [replace them](../operating/security.md#replace-certificates) first. If the next revocation list in
+        // `crl-file` is due, the old list still applies.
         Topic(
             .security,
             title: "A certificate expires",
@@ -90,6 +93,8 @@ extension Topic {
                             summary: "A policy on {{ $labels.instance }} has a hole.")
                     ])
             ]),
+        // Runbook: `key set cannot be refreshed` in the log has the reason. If the keys would expire before the repair
+        // and none has been withdrawn, raise `keys_max_age`.
         Topic(
             .security,
             title: "A key set cannot be refreshed",
@@ -125,6 +130,7 @@ extension Topic {
                             summary: "{{ $labels.instance }} has no valid keys of an identity provider.")
                     ]),
             ]),
+        // Runbook: The check cannot see a firewall. If you rely on one, use `moonctl doctor --fail-on critical`.
         Topic(
             .security,
             title: "A port is open to everybody",

@@ -29,6 +29,9 @@ extension Topic {
                             summary: "The data directory of {{ $labels.instance }} has gone.")
                     ])
             ]),
+        // Runbook: Every write waits for the disks of a majority. Usually another program uses the same disk, or a
+        // cloud volume has used up its credits. On a healthy disk, 99 % of `etcd_disk_wal_fsync_duration_seconds` are
+        // below 10 ms.
         Topic(
             .storage,
             title: "The disk is slow",
@@ -80,6 +83,8 @@ extension Topic {
                             summary: "{{ $labels.instance }} commits its database slowly.")
                     ]),
             ]),
+        // Runbook: See [A full disk](../operating/sizing.md#a-full-disk).
+        // [The volume](../operating/sizing.md#the-volume) lists what takes the space.
         Topic(
             .storage,
             title: "The disk is filling up",
@@ -95,6 +100,39 @@ extension Topic {
                             summary: "The disk of {{ $labels.instance }} has no room for writes that add data.")
                     ])
             ]),
+        // Runbook: The content has reached `--quota-backend-bytes` (2 GiB by default). All members reject puts and new
+        // leases. Reads, deletes and compactions still work, and nothing is lost. Usually old revisions fill the
+        // database, because nobody compacts it.
+        //
+        // If doctor says that the database has room again, only step 4 is left. If the disk has room,
+        // [apply](../operating/configuration.md#change-the-settings) a larger `storage.quota` instead of steps 1 to 3,
+        // because that loses nothing.
+        //
+        // 1. See what fills it:
+        //
+        //        moonctl usage
+        //
+        //    If most bytes are *history*, the keys that change most often show which program writes them. If most are *live*,
+        //    delete what you do not need; `moonctl del --prefix PREFIX --dry-run` counts the keys first.
+        //
+        // 2. Remove the history. Watchers that are far behind must list their keys again, as after every compaction:
+        //
+        //        revision=$(moonctl endpoint status -w json | grep -o '"revision":[0-9]*' | head -1 | cut -d: -f2)
+        //        moonctl compaction --physical "$revision"
+        //
+        // 3. Check the first line of `moonctl usage`. The file keeps its size, because it keeps its free pages. If too little is
+        //    free, delete more keys, and repeat both commands of step 2.
+        //
+        // 4. Allow writes again. This alarm never clears automatically:
+        //
+        //        moonctl alarm disarm
+        //
+        // To prevent this, [apply](../operating/configuration.md#change-the-settings) a `compaction.auto-retention`
+        // such as `1h`, or a larger `storage.quota`.
+        //
+        // The [key index](../operating/sizing.md#the-quota-of-the-key-index) has a quota too, with the same error,
+        // alarm and remedy. It can also reject a write without an alarm. Look for many or long keys, or raise
+        // `limits.memory`.
         Topic(
             .storage,
             title: "The database is full",
@@ -150,6 +188,12 @@ extension Topic {
                             summary: "Nobody compacts the history of {{ $labels.instance }}.")
                     ])
             ]),
+        // Runbook: Compact first, and then defragment one member at a time:
+        //
+        //     moonctl defrag --cluster --command-timeout=30m
+        //
+        // Reads and writes continue meanwhile. The disk must have room for the content a second time. If the command
+        // times out, the member still finishes the work.
         Topic(
             .storage,
             title: "The file is larger than its content",
@@ -176,6 +220,12 @@ extension Topic {
                             summary: "More than half of {{ $labels.instance }}'s database file is free space.")
                     ])
             ]),
+        // Runbook: The CORRUPT alarm has two causes. `moonctl alarm list` names the members.
+        //
+        // - **Writes fail.** The members' data differ, and too few independent copies agree, so none can be repaired
+        //   automatically. Follow [The members differ](../operating/recovery.md#the-members-differ).
+        // - **Writes work.** The named member has writes that the cluster lacks, and may have their only copy. Follow
+        //   [Two lineages](../operating/recovery.md#two-lineages).
         Topic(
             .storage,
             title: "A member differs",
@@ -198,6 +248,8 @@ extension Topic {
                             summary: "The alarm CORRUPT stands: members hold different data.")
                     ])
             ]),
+        // Runbook: See [A damaged database](../operating/recovery.md#a-damaged-database). If the repair does not
+        // finish, look for `snapshot` in the logs of the member and of the leader.
         Topic(
             .storage,
             title: "A database is damaged",

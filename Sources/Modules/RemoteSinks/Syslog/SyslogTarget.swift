@@ -3,7 +3,7 @@ import MoonraftPluginRuntime
 import MoonraftPluginSinks
 import MoonraftText
 
-/// A receiver of syslog messages (RFC 5424; docs/plugins/reference/sinks.md, `sink.open`).
+/// A receiver of syslog messages (RFC 5424; docs/plugins/other-systems.md, `sink.open`).
 struct SyslogTarget: RemoteSinkKind {
     enum Transport: Sendable, Equatable {
         case unix(path: String)

@@ -1,7 +1,7 @@
 import MoonraftHTTPClient
 import MoonraftPluginSinks
 
-/// A receiver of HTTP requests (docs/plugins/reference/sinks.md, `sink.open`).
+/// A receiver of HTTP requests (docs/plugins/other-systems.md, `sink.open`).
 struct WebhookTarget: Sendable {
     var url: HTTPURL
     /// The `source` of its CloudEvents.

@@ -1,3 +1,5 @@
+// A client library for Kubernetes would bring a second HTTP stack for a get, a create and a patch.
+
 import FoundationEssentials
 import Moonraft
 import MoonraftText

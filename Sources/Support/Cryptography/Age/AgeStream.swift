@@ -1,5 +1,7 @@
 // Encrypts and decrypts files of age in pieces (https://c2sp.org/age). After the header comes a nonce, and then the content in chunks
 // of 64 KiB. Each chunk is sealed with its number and with whether it is the last, so none can be moved or cut off.
+//
+// Debian packages no library for age in C or Swift. The primitives are OpenSSL's.
 
 import CMoonraftCrypto
 

@@ -1,4 +1,4 @@
--- json.schema(schema [, options]) and the function that it returns. docs/plugins/reference/libraries.md describes them.
+-- json.schema(schema [, options]) and the function that it returns. docs/plugins/develop.md describes them.
 local modules = ...
 local values, evaluation, compile = modules.values, modules.evaluation, modules.compiler
 

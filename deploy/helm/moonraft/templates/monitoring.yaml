@@ -29,7 +29,7 @@ spec:
 {{- end }}
 {{- with .Values.monitoring.prometheusRule }}
 {{- if .enabled }}
-{{- $alerts := $.Files.Get "files/alerts.yml" | replace "docs/operating/runbook.md" .runbookURL | fromYaml }}
+{{- $alerts := $.Files.Get "files/alerts.yml" | replace "docs/generated/runbook.md" .runbookURL | fromYaml }}
 {{- $recording := $.Files.Get "files/recording.yml" | fromYaml }}
 ---
 apiVersion: monitoring.coreos.com/v1

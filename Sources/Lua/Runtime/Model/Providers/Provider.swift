@@ -1,4 +1,4 @@
-// What the Lua runtime knows about providers: other systems that scripts ask by name (docs/plugins/providers.md).
+// What the Lua runtime knows about providers: other systems that scripts ask by name (docs/plugins/other-systems.md).
 //
 // A script never blocks. If a response is not known yet, its hook is stopped, the request waits, and the hooks run again.
 

@@ -1,4 +1,4 @@
-// The files of the console (docs/operating/console.md), as they are in the directory `pages`. The compiler puts them into the program.
+// The files of the console (docs/operating/monitoring.md), as they are in the directory `pages`. The compiler puts them into the program.
 
 #ifndef CCONSOLE_H
 #define CCONSOLE_H
