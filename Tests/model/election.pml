@@ -1,4 +1,4 @@
-/* The fast election among the four followers of five voters (docs/internals/replication.md, "A dead leader").
+/* The fast election among the four followers of five voters (RaftCore+Suspicion.swift).
  * It decides only who campaigns, and when. replication.pml shows that an election is safe at any time. */
 
 /* The planted bugs, each with the property that it must violate. -DBUG=NAME selects one. */

@@ -10,6 +10,9 @@
 // checks that this certificate is valid for the remote address or for a host in the peer URLs of the member that
 // `member_id` names. The URLs are those of the membership, not those in the Hello message; only for a member that was
 // added meanwhile, the URLs of the Hello message are used. For a lookup, the host of any member is enough.
+//
+// Admitting an unknown peer is safe, because a member may follow and elect anyone in Raft, but counts only the votes of
+// members in its own log. A member that was away needs it, because its leader may have been added in the meantime.
 
 import MoonraftBase
 import MoonraftRaftCore

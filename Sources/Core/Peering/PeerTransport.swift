@@ -7,6 +7,16 @@
 // when another one connects under its id.
 //
 // A proxy in front of a peer does not carry the connections that this peer dials. Its restart is therefore no evidence.
+//
+// Other work has connections of its own:
+//
+// - Control. While data is queued on the first connection, heartbeats, votes and responses take this one. Appends never
+//   do, because their order matters.
+// - Snapshot. The receiver keeps the file of an interrupted transfer, and sends the digests of its blocks, so that the
+//   next sender can skip the equal ones.
+// - Lookup. A member without data has no id yet, so it asks an existing member for the ids, or asks to join.
+// - Query. A module asks the other members, for example to search their audit files, because a browser often reaches
+//   only one of them.
 
 import MoonraftBase
 import MoonraftDisk

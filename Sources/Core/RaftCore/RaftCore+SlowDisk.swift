@@ -2,6 +2,14 @@
 //
 // A committed entry is durable on a quorum, so a member may apply it before its own sync has ended. A follower's responses
 // still wait for that sync, so two notices do their other work. Neither counts towards a quorum.
+//
+// After a crash, a member can lack entries that it has served. It has not acknowledged them to the leader, so it is
+// only behind. Its earlier Hello messages named committed entries, which contradict no log of its lineage. A change
+// feed repeats those events, and the archive is compared with the log only after a read index.
+//
+// A follower's late acknowledgements would still hold back its commit index and its next entries. So the leader tells
+// it what is `committed`, and the follower reports what it has `received`. The follower accepts a commit index only if
+// its entry there has the leader's term, which proves that the logs match. A lost notice only costs time.
 
 import MoonraftBase
 

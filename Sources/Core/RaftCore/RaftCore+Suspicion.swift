@@ -4,6 +4,13 @@
 // The host's evidence may be false. So a follower only suspects its leader: it asks for pre-votes and grants them, but keeps
 // its role, its leader and its election timer. The suspicion ends with the leader's next heartbeat or data, with a new term,
 // or after the election timeout, when the ordinary rules take over.
+//
+// - A majority must agree. A member that trusts its leader ignores the request, so one cut link causes no election. A
+//   follower does not ask voters whose connections have failed too, because that points to the network.
+// - The best follower campaigns: that with the longest log, and then the lowest id. It responds to a worse one with its
+//   own request, and the worse one yields. So no timer staggers them, and it does not matter who notices first.
+// - It waits for all connected voters, but for at most two ticks. Otherwise two of five voters could each get a
+//   majority of pre-votes, and split the vote.
 
 import MoonraftBase
 

@@ -1,6 +1,10 @@
 // Compares the members' data (Integrity/HashComparison.swift), and draws the consequences. A member that differs from a
 // majority of independent copies repairs itself (Replica+Repair.swift). Otherwise nobody knows which copy is right: the
 // leader raises the CORRUPT alarm, and no copy is replaced until more members, or the operator, have decided.
+//
+// A database becomes its own origin after a round in which the histories of all voters were equal. The leader starts
+// such a round when two members report the same origin. A member that has found damage reports nothing, so its copy
+// never counts.
 
 import MoonraftBase
 import MoonraftRaftCore

@@ -1,5 +1,9 @@
 // Brings commands into the log. A leader proposes them, a follower forwards them, and they are parked while there
 // is no leader. `ProposalTracker` decides when a command may be proposed again.
+//
+// The leader remembers the request numbers of each run of a follower, so a follower can repeat its open commands after
+// a lost connection. After 1,024 runs in one term, the leader transfers leadership, because only a new term lets it
+// forget them.
 
 import MoonraftBase
 import MoonraftRaftCore

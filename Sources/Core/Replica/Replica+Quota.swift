@@ -4,6 +4,10 @@
 // may lag behind. Only the leader sees them all. It postpones a write that might not fit: the write returns to its
 // member and is proposed again at the next tick. If the database is really full, the leader appends the NOSPACE alarm
 // first, and every member rejects the write at apply. So the quota decides what enters the log, never how it is applied.
+//
+// The leader's limit is a sixteenth above its own quota. It counts the measured size of its database, and twice the
+// cost of the writes that it has not measured yet, because pages are not always full. If a write might not fit, it
+// commits its database to measure it. Commands that need no space do not wait, and a postponed write reserves none.
 
 import MoonraftBase
 import MoonraftRaftCore

@@ -1,3 +1,11 @@
+// Three rules prevent the leadership from flapping:
+//
+// - Two margins. A leader counts as slower beyond twice another's time plus 10 ms, a candidate already beyond 1.5 times
+//   plus 5 ms. All members rank by the same announced figures, so constant figures lead to a member that stays.
+// - Backoff. The other member must be healthy and better at every tick of a wait. Each attempt doubles that wait.
+// - Held figures. A leader that goes because it is slow announces no better times for five minutes. If the slowness
+//   follows the role, its successor finds no reason to hand back. This time doubles with the wait.
+
 import MoonraftBase
 import MoonraftRaftCore
 

@@ -2,6 +2,11 @@
 //
 // Every peer shows its data directory (IncarnationTable.swift) and its lineage (`LineageSummary`) in its Hello. A peer
 // with another lineage is a diverged peer: the two exchange nothing, and at most one side serves (DivergedPeers.swift).
+//
+// The leader of the losing side concedes: its side serves nobody and admits no member. If it lacks writes of the
+// winner, it records that in its log (`Lineage.concededTo`), so the choice lasts until an operator begins a new
+// lineage. Only a quorum can record it. Outdated counts of voters can make both sides concede; the older one then takes
+// it back. A member without a leader only stops its own serializable reads.
 
 import MoonraftBase
 import MoonraftRaftCore

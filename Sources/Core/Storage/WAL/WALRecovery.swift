@@ -1,7 +1,19 @@
 // Reads a log back and repairs its end. The caller decides whether an unreadable end is cut off; other damage is
-// rejected. docs/internals/storage-format.md, "Recovery", explains the rules.
+// rejected. docs/internals/storage-format.md, "Recovery", lists the outcomes.
 //
-// With p as the offset where reading has stopped, the repair has three steps:
+// Recovery reads records for as long as each continues the previous one. Let p be the offset where that ends. In any
+// segment but the last, p must be directly behind an end record. In the last one, the rest of the file is searched for
+// a good record with `durable` > p. This separates an unfinished write from damage:
+//
+// - A crash never leaves such a record. Let d be the offset of the first byte that was not synced. All bytes before d
+//   are on the disk as written, so p ≥ d. Every record at or after d was encoded when the durable end was d or less, so
+//   its `durable` ≤ d ≤ p. The log is cut at p, and the cut part was never acknowledged.
+// - Damage is certain if anything written later survives. If the record at p was durable, every record of a later flush
+//   has `durable` > p. Records of the same batch prove nothing, because an unfinished write can leave later sectors and
+//   lose earlier ones.
+// - The database is a witness too. A log that ends before the database's applied index is damaged.
+//
+// The repair has three steps:
 //
 // 1. The bytes from the last good record's `durable` to p are written again and synced. They may exist only in the page
 //    cache, even as clean pages after a failed fdatasync. Raft builds on what replay returns, so it must be durable. If

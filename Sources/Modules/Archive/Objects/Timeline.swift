@@ -14,6 +14,15 @@
 //
 // A member deletes only objects of the timeline that it continues. It orders base backups by revision and steady time,
 // because clocks can be wrong.
+//
+// An archive has these objects:
+//
+// - `moonraft-CLUSTER-TIME-rREVISION-HISTORY-WRITER-iINDEX-sSTEADY-tSECOND.db`: a backup
+// - `changes-CLUSTER-TIME-rREVISION-HISTORY-WRITER-iFIRST-LAST-CHECK.zst`: committed entries of the log
+// - `sha256-BACKUP.txt`: the SHA-256 of an encrypted base backup, in the format of `sha256sum`
+// - `moonraft-settings-CLUSTER-MEMBER-nNUMBER-KEEP-RETENTION-PERIOD.txt`: the settings of a member; it lists the
+//   recipients
+// - `moonraft-address-CLUSTER-HASH.txt`: nothing; a member has used the archive from the peer URL with this hash
 
 import MoonraftBase
 import MoonraftRaftCore
