@@ -33,6 +33,25 @@ def put_until_full(client):
     return keys
 
 
+def is_full(member):
+    return http_status(member.url + "/health") == (503, b'{"health":"false","reason":"DISK FULL"}')
+
+
+def fill_for_good(member, volume, stored_bytes):
+    """A member that is short of space deletes the old segments of its log, so a single fill may leave it with room.
+
+    It can delete them only once its database has their values, which take `stored_bytes`.
+    """
+    with member.client() as client:
+        until(lambda: client.call("Maintenance.Status").dbSizeInUse > stored_bytes)
+
+    def stays_full():
+        segments = len(list(volume.path.glob("member/wal/*.wal")))
+        volume.fill()
+        return segments == 1 and is_full(member)
+    until(stays_full)
+
+
 def size(path):
     try:
         return path.stat().st_size
@@ -200,7 +219,7 @@ def test_a_member_serves_and_starts_on_a_disk_that_a_neighbour_has_filled(tmp_pa
         volume.fill()
         keys = put_until_full(client)
     says(member, "the disk is full")
-    until(lambda: http_status(member.url + "/health") == (503, b'{"health":"false","reason":"DISK FULL"}'))
+    until(lambda: is_full(member))
     assert [http_status(member.url + page)[0] for page in ("/health?exclude=NOSPACE", "/readyz")] == [200, 200]
     member.terminate()
     assert member.process.returncode == 0
@@ -245,10 +264,11 @@ def test_a_majority_with_room_goes_on_and_the_full_leader_comes_back(tmp_path, m
     volumes[full.name].free()
     assert read(full, b"small/") == written
 
-    for volume in volumes.values():
-        volume.fill()
+    # While a majority still has room, it accepts puts that a full member cannot apply, and that time out there.
+    for member in site[:3]:
+        fill_for_good(member, volumes[member.name], 20 * MIB)
     with other.client() as client:
-        put_until_full(client)
+        assert put_until_full(client) == []
         client.delete(b"large/", b"large0")
         for volume in volumes.values():
             volume.free()
