@@ -7,7 +7,7 @@ import grpc
 
 import accounts
 from etcd_snapshots import ETCDUTL, etcd, fill, flags_for, moonraft, save
-from harness import eventually, moonctl_binary, run
+from harness import Client, eventually, moonctl_binary, run
 from migration import migrate
 
 LINK_USER = "moonraft-link"
@@ -69,9 +69,7 @@ class Pair:
         return self.start().wait_for("caught up")
 
     def as_link(self):
-        client = self.old.client()
-        client.metadata = accounts.bearing(accounts.token(client, LINK_USER, self.password))
-        return client
+        return LinkUser(self.old.address, self.password)
 
     def wait_equal(self, client):
         """Waits until etcd has the revision and the hash of Moonraft, which `client` is connected to."""
@@ -91,6 +89,36 @@ class Pair:
             groups = [cluster >> shift & 127 for shift in range(0, 70, 7)]
             client.raw("/moonraftpb.Migration/Import", b"\x08\x07\x10" + bytes(group | 128 for group in groups[:-1])
                        + bytes(groups[-1:]) + b"\x58\x01")
+
+
+class LinkUser(Client):
+    """A client of the follower, with the credentials of the link.
+
+    Each attempt of the link sets this user's password, which revokes its tokens, and any change of the users makes etcd reject
+    a read that is under way. Like etcd's own client, this one then logs in again. Such a call has changed nothing.
+    """
+
+    #: The Maintenance service has its own text for a revoked token.
+    OUTDATED_LOGIN = (accounts.BAD_TOKEN[1], "auth: invalid auth token", accounts.OLD_REVISION[1])
+
+    def __init__(self, address, password):
+        super().__init__(address)
+        self.password = password
+        self.log_in()
+
+    def log_in(self):
+        with Client(self.address) as anonymous:
+            self.metadata = accounts.bearing(accounts.token(anonymous, LINK_USER, self.password))
+
+    def send(self, *arguments, **options):
+        def attempt():
+            try:
+                return [super(LinkUser, self).send(*arguments, **options)]
+            except grpc.RpcError as error:
+                if error.details() not in self.OUTDATED_LOGIN:
+                    raise
+                self.log_in()
+        return eventually(attempt)[0]
 
 
 class Link:
