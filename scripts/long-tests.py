@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs the long tests stage by stage, and records the commit and the result of each in .build-long-runs/record.tsv.
 
-A stage that fails does not end the run, because nobody waits for it. release.sh refuses a version with such a stage.
+A stage that fails does not end the run, because nobody waits for it. release.sh refuses a version until all have passed.
 """
 
 import argparse
@@ -76,7 +76,11 @@ def main():
     parser.add_argument("stages", nargs="*", help="of " + ", ".join(COMMANDS))
     parser.add_argument("--candidate", action="store_true",
                         help="run all stages of a release, except those that have passed on a commit of this version")
+    parser.add_argument("--remaining", action="store_true", help="only print the stages that --candidate would run")
     options = parser.parse_args()
+    if options.remaining:
+        print(*(stage for stage in COMMANDS if not is_done(stage)))
+        return 0
     for stage in set(options.stages) - set(COMMANDS):
         parser.error("there is no stage %s; there are %s" % (stage, ", ".join(COMMANDS)))
 

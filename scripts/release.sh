@@ -33,10 +33,10 @@ fi
 if [ "${GITHUB_REF_TYPE:-}" = tag ] && [ "$GITHUB_REF_NAME" != "$version" ]; then
     problems+=("the tag is $GITHUB_REF_NAME, but the program is $version")
 fi
-long_runs=.build-long-runs/record.tsv
-if [ -e "$long_runs" ]; then
-    failed="$(awk -F'\t' -v version="$version" '$2 == version && $4 != "passed" { print $1 }' "$long_runs" | paste -sd ' ')"
-    [ -z "$failed" ] || problems+=("these long tests have not passed: $failed. Run make test-candidate")
+# The workflow of a tag starts from a fresh clone, which has no record. The release was checked before its tag was pushed.
+if [ "${GITHUB_REF_TYPE:-}" != tag ]; then
+    remaining="$(scripts/long-tests.py --remaining)"
+    [ -z "$remaining" ] || problems+=("these long tests have not passed: $remaining. Run make test-candidate")
 fi
 if [ ${#problems[@]} -gt 0 ]; then
     printf 'not a release: %s\n' "${problems[@]}" >&2

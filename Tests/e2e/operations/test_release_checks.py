@@ -19,6 +19,7 @@ pytestmark = pytest.mark.moonraft
 HEADER = "Sources/System/CSupport/include/csupport.h"
 CHART = "deploy/helm/moonraft/Chart.yaml"
 VERSION = re.search(r'#define MOONRAFT_VERSION "(.*)"', (ROOT / HEADER).read_text())[1]
+RECORD = ".build-long-runs/record.tsv"
 KEY = "release@example.org"
 #: release.sh calls install-deps.sh as soon as its checks have passed.
 STAND_INS = {
@@ -49,7 +50,7 @@ class Repository:
             "CALLS": str(self.calls), "RELEASES": "0.0.1",
             "GITHUB_REPOSITORY": "Example/moonraft", "GITHUB_ACTOR": "maintainer", "GH_TOKEN": "token",
         }
-        for name in ("release.sh", "publish.sh", "image-repository.sh", "repository-url.sh"):
+        for name in ("release.sh", "publish.sh", "image-repository.sh", "repository-url.sh", "long-tests.py"):
             self.write("scripts/" + name, (ROOT / "scripts" / name).read_text()).chmod(0o755)
         for path, commands in STAND_INS.items():
             self.write(path, "#!/bin/sh\n%s\n" % commands).chmod(0o755)
@@ -62,6 +63,9 @@ class Repository:
         self.write(".gitignore", "dist\n*.pem\n.build-*\n")
         self.shell("git init -q && git config user.name Maintainer && git config user.email " + KEY)
         self.shell("git add -A && git commit -qm release && git tag " + VERSION)
+        stages = self.shell("scripts/long-tests.py --remaining").stdout.split()
+        rows = "".join("%s\t%s\tabc\tpassed\t1\n" % (stage, VERSION) for stage in stages)
+        self.write(RECORD, "stage\tversion\tcommit\tresult\tseconds\n" + rows)
 
     def write(self, path, text):
         file = self.root / path
@@ -109,6 +113,7 @@ def test_a_clean_tree_whose_versions_agree_is_built(repository):
     ("sed -i 's/from: \"/&1/' README.md", "the .package line of README.md does not name " + VERSION),
     ("sed -i 's/^appVersion: /&1/' " + CHART, "the appVersion of the chart is not " + VERSION),
     ("git commit -qm later --allow-empty", "the tag %s names another commit" % VERSION),
+    ("rm " + RECORD, "these long tests have not passed: unit costs "),
     ("export GITHUB_REF_TYPE=tag GITHUB_REF_NAME=9.9.9", "the tag is 9.9.9, but the program is " + VERSION),
 ])
 def test_a_mistake_stops_a_release_and_a_rehearsal_only_reports_it(repository, mistake, reason):
@@ -118,13 +123,15 @@ def test_a_mistake_stops_a_release_and_a_rehearsal_only_reports_it(repository, m
     assert rehearsal == release + "the build begins\n"
 
 
-@pytest.mark.parametrize("version, result, is_refused", [
-    (VERSION, "failed", True), (VERSION, "interrupted", True), (VERSION, "passed", False), ("0.0.1", "failed", False),
-])
-def test_a_long_test_that_has_not_passed_on_this_version_stops_a_release(repository, version, result, is_refused):
-    repository.write(".build-long-runs/record.tsv", "stage\tversion\tcommit\tresult\tseconds\nsoak\t%s\tabc\t%s\t1\n" % (version, result))
-    refusal = "not a release: these long tests have not passed: soak. Run make test-candidate\n"
-    assert repository.shell("scripts/release.sh " + KEY, check=False).stdout == (refusal if is_refused else "the build begins\n")
+@pytest.mark.parametrize("edit", ["s/passed/failed/", "s/passed/interrupted/", "s/abc/abc-dirty/", "s/%s/0.0.1/" % VERSION, "d"])
+def test_a_long_test_that_has_not_passed_on_a_commit_of_this_version_stops_a_release(repository, edit):
+    result = repository.shell("sed -i '/^soak/%s' %s && scripts/release.sh %s" % (edit, RECORD, KEY), check=False)
+    assert result.stdout == "not a release: these long tests have not passed: soak. Run make test-candidate\n"
+
+
+def test_the_workflow_of_a_tag_needs_no_record_of_long_tests(repository):
+    result = repository.shell("rm %s && GITHUB_REF_TYPE=tag GITHUB_REF_NAME=%s scripts/release.sh %s" % (RECORD, VERSION, KEY), check=False)
+    assert result.stdout == "the build begins\n"
 
 
 def test_only_a_rehearsal_needs_no_key(repository):
