@@ -1,6 +1,6 @@
 # Everything a developer or an operator types. The work is done by scripts/, so that each can be read and run alone.
 
-.PHONY: run cluster moonctl build package image release publish site check-workflows check-library check test test-release test-long test-candidate test-parity test-clients test-programs test-kubernetes torture soak failover availability fuzz sim sim-long sim-mutations lint format bench proto docs screenshots clean
+.PHONY: run cluster moonctl build install package image release publish site check-workflows check-library check test test-release test-long test-candidate test-parity test-clients test-programs test-kubernetes torture soak failover availability fuzz sim sim-long sim-mutations lint format bench proto docs screenshots clean
 
 # One member, or three, from the debug build. If `make build` has been run on the same sources, they use its programs.
 run:
@@ -29,6 +29,12 @@ build:
 	@echo "Building the optimised server and moonctl. On two cores, the first build takes 10 to 27 minutes."
 	@scripts/install-deps.sh
 	@scripts/build.sh
+
+# The optimised programs and the bundled plugins: make install [PREFIX=/usr/local] [DESTDIR=STAGE]
+# With PROGRAMS=bin, it builds nothing and installs the programs of that directory, which suits sudo.
+PREFIX ?= /usr/local
+install: $(if $(PROGRAMS),,build)
+	scripts/install.sh "$(or $(PROGRAMS),bin)" "$(DESTDIR)$(PREFIX)"
 
 # A Debian package, an archive and their symbols, in dist/ (docs/getting-started/installation.md).
 package:

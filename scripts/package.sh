@@ -34,13 +34,15 @@ for unit in moonraft-{backup,drill}.{service,timer}; do
 done
 documents=(README.md ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md SECURITY.md UPGRADING.md RELEASING.md docs deploy proto)
 printf '%s\n' "${documents[@]}" >"$source/debian/moonraft.docs"
-cp -r "${documents[@]}" plugins deploy/moonraft.toml deploy/systemd/moonraft-backup "$source/"
+cp -r "${documents[@]}" deploy/moonraft.toml deploy/systemd/moonraft-backup "$source/"
 rm -r "$source"/deploy/{debian,program.c}
 cp config/*.toml "$source/config/"
 cp scripts/cluster.sh "$source/scripts/"
 mkdir "$source/bin"
 scripts/link-program.sh "$source/bin/moonraft"
 ln -s moonraft "$source/bin/moonctl"
+scripts/install.sh "$source/bin" "$source/usr"
+rm -r "${source:?}/bin"
 
 # ---- man pages and completions, by swift-argument-parser ----
 generator=(--package-path .build-release/checkouts/swift-argument-parser --scratch-path "$work/generator")

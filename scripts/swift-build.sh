@@ -15,7 +15,7 @@ export GLIBC_TUNABLES="${GLIBC_TUNABLES:-glibc.malloc.hugetlb=1:glibc.malloc.top
 # After any change of the environment, SwiftPM compiles all manifests and plans the build again, which takes about a
 # minute. These variables differ between our commands, and mean nothing to a build.
 ignored=(_ OLDPWD SHLVL ARGS SUITE MAKEFLAGS MAKELEVEL MAKEOVERRIDES MAKE_TERMERR MAKE_TERMOUT MFLAGS TEST_FAILURES
-    MOONRAFT_LONG_TESTS UPDATE_REFERENCE ${!E2E_@} ${!ETCD@} ${!MOONCTL_@})
+    PREFIX DESTDIR MOONRAFT_LONG_TESTS UPDATE_REFERENCE ${!E2E_@} ${!ETCD@} ${!MOONCTL_@})
 
 report_seconds=15
 routine='^(\[[0-9]+/[0-9]+\] |(Fetch|Comput|Updat)(ing|ed) |(Creating w|W)orking copy |Building for |remark: Incremental compilation|$)'

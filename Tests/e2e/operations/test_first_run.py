@@ -99,6 +99,13 @@ def test_make_run_starts_the_optimised_build_only_while_it_is_current(clone):
     assert clone.make("run")[1].endswith("the debug program runs\n")
 
 
+def test_make_install_builds_the_optimised_programs_first(clone):
+    clone.write("plugins/guard.lua", "")
+    clone.make("run")
+    assert clone.make("install", "PREFIX=~/.local", HOME=str(clone.root))[0]
+    assert run([clone.root / ".local/bin/moonraft"]).stdout == "the release program runs\n"
+
+
 def test_a_failed_build_shows_its_error_and_is_not_current(clone):
     clone.make("build")
     clone.write("Sources/main.swift", "print(")
