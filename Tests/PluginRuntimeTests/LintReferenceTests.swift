@@ -50,6 +50,7 @@ import Testing
 
     @Test(arguments: [
         "plugins/hooks", "plugins/develop", "plugins/other-systems", "plugins/scripts", "generated/functions",
+        "generated/fields",
     ])
     func everyFieldAndFunctionOfAPageIsAccepted(_ page: String) throws {
         let modules = Set(HostFunction.allCases.map(\.definition.module)).union(LuaVocabulary.libraries.keys)

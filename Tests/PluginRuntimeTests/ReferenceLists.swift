@@ -9,11 +9,13 @@ import MoonraftText
 enum ReferenceLists {
     /// Returns docs/plugins/hooks.md with up-to-date lists; nil if one is missing.
     static func withHooks(_ document: String) -> String? {
-        updated(document, with: [("calls", calls), ("hooks", hooks), ("request", request)])
+        updated(document, with: [("hooks", hooks)])
     }
 
-    /// The same for docs/plugins/other-systems.md.
-    static func withRecord(_ document: String) -> String? { updated(document, with: [("record", record)]) }
+    /// The same for docs/generated/fields.md.
+    static func withFields(_ document: String) -> String? {
+        updated(document, with: [("calls", calls), ("record", record), ("request", request)])
+    }
 
     /// The same for docs/plugins/develop.md.
     static func withLimits(_ document: String) -> String? {

@@ -102,7 +102,7 @@ import Testing
 
     @Test func committedPluginListsAreTheGeneratedOnes() throws {
         try compare("docs/plugins/hooks.md", ReferenceLists.withHooks)
-        try compare("docs/plugins/other-systems.md", ReferenceLists.withRecord)
+        try compare("docs/generated/fields.md", ReferenceLists.withFields)
         try compare("docs/plugins/develop.md", ReferenceLists.withLimits)
         try compare("docs/generated/client-patterns.md", ReferenceLists.withPatterns)
         try compare("docs/generated/functions.md") { _ in ReferenceLists.functions }

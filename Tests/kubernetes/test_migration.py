@@ -1,4 +1,4 @@
-"""A control plane moves from etcd to Moonraft and back, as docs/operating/kubernetes.md says.
+"""A control plane moves from etcd to Moonraft and back, as deploy/kubeadm/README.md says.
 
 The tests are the steps of one story, and run in this order.
 A client writes through the API server during each move.

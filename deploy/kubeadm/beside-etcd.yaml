@@ -1,4 +1,4 @@
-# A static pod that replaces the etcd of a kubeadm control plane while it runs (docs/operating/kubernetes.md).
+# A static pod that replaces the etcd of a kubeadm control plane while it runs (README.md).
 # Replace ${NODE}, ${ADDRESS} and ${IMAGE}, for example with envsubst.
 apiVersion: v1
 kind: Pod

@@ -1,5 +1,5 @@
 # Envoy in front of three members. It terminates TLS, and serves gRPC, JSON and WebSockets on one port.
-# See docs/operating/security.md.
+# See README.md.
 
 static_resources:
   listeners:

@@ -5,10 +5,6 @@
 //
 // A sole voter has nobody to ask. It goes on serving the records that are intact, and reports the others.
 //
-// A halted member waits three more election timeouts than the others before it campaigns. It must be able to campaign,
-// because it may have the only log with the newest entries. As leader, it replicates these entries and then transfers
-// leadership. To count the votes correctly, it follows committed membership changes in Raft, ahead of its state.
-//
 // The member asks the leader for a snapshot at its applied index or later. If its log contains that entry, the log
 // stays, because the leader may have counted the entries after it. The file replaces the database once the log is
 // durable up to there. `DATA/member/membership` holds the members and the voters, so all this also works without a

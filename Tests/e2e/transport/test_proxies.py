@@ -1,6 +1,6 @@
 """The files in deploy/proxies carry every kind of call to three members, also after the loss of one.
 
-Each proxy runs its file as shipped, with other addresses and paths. docs/operating/security.md describes the files.
+Each proxy runs its file as shipped, with other addresses and paths. deploy/proxies/README.md describes the files.
 """
 
 import json

@@ -1,5 +1,5 @@
 // The fields of `rec` that only an audit record has. This table yields what the sandbox shows to Lua, the types for editors,
-// the values that plugin tests may give, and the table in docs/plugins/other-systems.md (`make docs`).
+// the values that plugin tests may give, and the table in docs/generated/fields.md (`make docs`).
 //
 // To add a field: add it to `AuditRecord`, here, and to the record's JSON (AuditRecordJSON.swift). `RecordFieldTests` names
 // the one that is missing.
@@ -44,7 +44,8 @@ package struct RecordField: Sendable {
     package static let all: [RecordField] = [
         .init(
             "id", .text(luaType: "string", { $0.id }, { $0.id = $1 }),
-            "id of the request, the same in both stages and in [the client's error](hooks.md#what-the-client-sees)"),
+            "id of the request, the same in both stages and in [the client's error](../plugins/hooks.md#what-the-client-sees)"
+        ),
         .init(
             "trace_id", .text(luaType: "string?", { $0.traceID }, { $0.traceID = $1 }),
             "id of the request's [trace](../operating/monitoring.md#traces), if it is sampled"),
@@ -64,7 +65,8 @@ package struct RecordField: Sendable {
         .init("message", .text(luaType: "string?", { $0.message }, { $0.message = $1 }), "the message of that status"),
         .init(
             "rebuilt", .boolean({ $0.isRebuilt }, { $0.isRebuilt = $1 }),
-            "true if it was [made from the history](audit.md#rebuilt-records), because the original may be lost"),
+            "true if it was [made from the history](../plugins/audit.md#rebuilt-records), because the original may be lost"
+        ),
         .init(
             "branch",
             .text(

@@ -1,5 +1,5 @@
 // The fields of `req`, apart from those of its first operation. This table yields what the sandbox shows to Lua, the names that
-// the lint knows, the types for editors, the values that plugin tests may give, and the table in docs/plugins/hooks.md.
+// the lint knows, the types for editors, the values that plugin tests may give, and the table in docs/generated/fields.md.
 //
 // To add a field: add a property to `PluginRequest`, set it in API/Policy/RequestOps.swift, append a row here, and run
 // `make docs`.
