@@ -29,7 +29,7 @@ int array_check(lua_State *L, int index, lua_Unsigned *count) {
     if (n == 0) return array_is_marked(L, index);
     lua_Unsigned keys = 0;
     lua_pushnil(L);
-    while (lua_next(L, index)) {
+    while (table_next(L, index)) {
         lua_pop(L, 1);
         if (++keys > n || !array_has_index(L, -1, n)) {
             lua_pop(L, 1);

@@ -98,7 +98,7 @@ static int load_entry(lua_State *L) {
         return luaL_error(L, "the entry file must return a table of hooks, not a %s", luaL_typename(L, -1));
     int table = lua_gettop(L);
     lua_pushnil(L);
-    while (lua_next(L, table)) {
+    while (table_next(L, table)) {
         if (lua_isfunction(L, -1)) {
             if (lua_type(L, -2) != LUA_TSTRING) return luaL_error(L, "a hook's name must be a string");
             if (vm->hook_name_count == MAX_HOOK_NAMES) return luaL_error(L, "too many hooks");
@@ -209,7 +209,7 @@ static int script_names(lua_State *L) {
     lua_newtable(L);
     scripts_push(L, vm->phase);
     lua_Integer count = 0;
-    for (lua_pushnil(L); lua_next(L, 3); lua_settop(L, 4)) {
+    for (lua_pushnil(L); table_next(L, 3); lua_settop(L, 4)) {
         lua_pushvalue(L, 4);
         lua_rawseti(L, 2, ++count);
     }

@@ -106,6 +106,9 @@ struct moonraft_vm {
     // Whether the last text that json_parse has rejected may be JSON, but has met one of its limits.
     int has_met_json_limit;
 
+    // Tells lazy tables from others. The registry keeps it alive.
+    const void *lazy_metatable;
+
     moonraft_outcome outcome;
     char text[MAX_TEXT];
     char code[MAX_CODE];
@@ -197,6 +200,20 @@ int vm_period(const moonraft_vm *vm);
 void *vm_allocate(void *context, void *block, size_t old, size_t size);
 void vm_free_spares(moonraft_vm *vm);
 int vm_pcall(lua_State *L);
+
+// lazy.c
+// Called once for each VM, with the function that begins `pairs` of a table.
+void lazy_open(lua_State *L, lua_CFunction pairs);
+// If the value at `index` is a lazy table, makes it an ordinary one. Call it before a raw access by name, and before using
+// the metatable of a script's table.
+void lazy_complete(lua_State *L, int index);
+// lua_next, for a table that may be lazy. Lua's own function would find only the hidden entry, so no other file may use it.
+static inline int raw_next(lua_State *L, int index) { return lua_next(L, index); }
+static inline int table_next(lua_State *L, int index) {
+    if (lua_isnil(L, -1)) lazy_complete(L, index);
+    return lua_next(L, index);
+}
+#pragma GCC poison lua_next
 
 // source.c
 // Leaves the compiled chunk on the stack, with the plugin's globals. Raises an error if it does not compile.

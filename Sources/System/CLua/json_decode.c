@@ -1,49 +1,13 @@
 // json.decode and json.get, which copy a tree or a part of it into Lua; json.array and json.is_array.
-//
-// json.decode builds all its tables at once, because tables that fill on demand would look empty to next and rawget.
 #include "json_tree.h"
-
-// `marker` is the index of the metatable of arrays.
-static void push_value(lua_State *L, const json_node *value, int marker) {
-    // Each level holds a table and a key.
-    if (value->type & JSON_CONTAINER) luaL_checkstack(L, 4, NULL);
-    switch (value->type) {
-    case JSON_STRING: lua_pushlstring(L, value->text, value->count); break;
-    case JSON_INTEGER: lua_pushinteger(L, value->integer); break;
-    case JSON_FLOAT: lua_pushnumber(L, value->number); break;
-    case JSON_BOOLEAN: lua_pushboolean(L, (int)value->integer); break;
-    case JSON_NULL: lua_pushlightuserdata(L, NULL); break;
-    case JSON_ARRAY: {
-        lua_createtable(L, (int)value->count, 0);
-        lua_pushvalue(L, marker);
-        lua_setmetatable(L, -2);
-        lua_Integer i = 0;
-        FOR_ITEMS(item, value) {
-            push_value(L, item, marker);
-            lua_rawseti(L, -2, ++i);
-        }
-        break;
-    }
-    default:
-        lua_createtable(L, 0, (int)value->count);
-        FOR_NAMES(name, value) {
-            lua_pushlstring(L, name->text, name->count);
-            push_value(L, name + 1, marker);
-            lua_rawset(L, -3);
-        }
-    }
-}
-
-static int push_copy(lua_State *L, const json_node *value) {
-    lua_rawgetp(L, LUA_REGISTRYINDEX, &key_array);
-    push_value(L, value, lua_gettop(L));
-    lua_remove(L, -2);
-    return 1;
-}
 
 int json_decode(lua_State *L) {
     const json_node *document = json_parse(L, 1);
-    return document ? push_copy(L, document) : json_failure(L);
+    if (!document) return json_failure(L);
+    size_t count;
+    const char *text = json_parsed_text(&count);
+    json_push_lazily(L, document, text, count);
+    return 1;
 }
 
 // The part of `value` that the step on top of the stack names, or NULL.
@@ -71,8 +35,8 @@ int json_get(lua_State *L) {
         value = step_into(L, value);
         lua_pop(L, 1);
     }
-    if (value) return push_copy(L, value);
-    luaL_pushfail(L);
+    if (value) json_push(L, value);
+    else luaL_pushfail(L);
     return 1;
 }
 
@@ -83,6 +47,7 @@ int json_array(lua_State *L) {
     }
     luaL_checktype(L, 1, LUA_TTABLE);
     lua_settop(L, 1);
+    lazy_complete(L, 1);
     if (luaL_getmetafield(L, 1, "__metatable") != LUA_TNIL) lua_pop(L, 1);
     if (lua_getmetatable(L, 1)) {
         if (array_is_marked(L, 1)) {
@@ -103,7 +68,7 @@ int json_is_array(lua_State *L) {
         size_t keys = 0;
         int outside = 0;
         lua_pushnil(L);
-        while (lua_next(L, 1)) {
+        while (length > 0 && table_next(L, 1)) {
             keys++;
             if (!array_has_index(L, -2, length)) outside = 1;
             lua_pop(L, 1);

@@ -116,7 +116,7 @@ int json_list_members(lua_State *L, int index, size_t *count) {
     luaL_checkstack(L, 8, "value nested too deep");
     lua_Unsigned length = lua_rawlen(L, index);
     size_t first = entries_count(L), keys = 0, items = 0;
-    for (lua_pushnil(L); lua_next(L, index); lua_pop(L, 1), keys++) {
+    for (lua_pushnil(L); table_next(L, index); lua_pop(L, 1), keys++) {
         if (length > 0 && array_has_index(L, -2, length)) {
             items++;
         } else {
@@ -199,6 +199,7 @@ int json_encode(lua_State *L) {
     luaL_checkany(L, 1);
     encoder e = {.L = L};
     if (lua_istable(L, 2)) {
+        lazy_complete(L, 2);
         lua_pushliteral(L, "invalid");
         lua_rawget(L, 2);
         const char *invalid = lua_isstring(L, -1) ? lua_tostring(L, -1) : "error";

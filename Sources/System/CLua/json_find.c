@@ -46,9 +46,9 @@ static int begin_member(search *s) {
         return 1;
     }
     json_node key;
-    json_skip_space(d);
-    if (*d->p != '"') return json_bad(d, "expected a key");
-    if (!json_read_scalar(d, &key)) return 0;
+    if (!json_take(d, '"')) return json_bad(d, "expected a key");
+    d->values++;
+    if (!json_read_string(d, &key)) return 0;
     s->matched += step && step->type == JSON_STRING && json_is_text(&key, step->text, step->count);
     return json_take(d, ':') || json_bad(d, "expected ':'");
 }
@@ -57,19 +57,25 @@ static int begin_member(search *s) {
 static uint32_t begin_value(search *s) {
     json_parser *d = &s->parser;
     json_skip_space(d);
-    occurrence value = {{*d->p == '{' ? JSON_OBJECT : *d->p == '[' ? JSON_ARRAY : 0, .size = 0}, d->p, NULL};
-    if (!value.node.type && !json_read_scalar(d, &value.node)) return 0;
-    value.end = d->p;
+    const char *start = d->p;
+    json_node node = {*start == '{' ? JSON_OBJECT : *start == '[' ? JSON_ARRAY : 0, .size = 0};
+    if (*start == '"') {
+        d->p++;
+        d->values++;
+        if (!json_read_string(d, &node)) return 0;
+    } else if (!node.type && !json_read_scalar(d, &node)) {
+        return 0;
+    }
     if (s->matched == s->depth && s->depth == s->step_count) {
         if (s->found_count < 2) s->found_count++;
-        s->found[s->found_count - 1] = value;
+        s->found[s->found_count - 1] = (occurrence){node, start, d->p};
     }
-    if (value.node.type & JSON_CONTAINER) {
+    if (node.type & JSON_CONTAINER) {
         d->values++;
         if (s->depth < s->step_count) s->items[s->depth] = 0;
         s->closers[s->depth++] = *d->p++ == '{' ? '}' : ']';
     }
-    return value.node.type;
+    return node.type;
 }
 
 static int read_text(search *s) {

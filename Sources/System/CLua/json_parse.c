@@ -77,18 +77,10 @@ static int read_escape(json_parser *d) {
     return 1;
 }
 
-static const char *skip_plain(const char *p) {
-    for (;; p += 8) {
-        uint64_t marks = json_special_bytes(p);
-        if (marks) return p + __builtin_ctzll(marks) / 8;
-    }
-}
-
-// The bytes from `kept` to d->p are plain.
-static int read_rest_of_string(json_parser *d, json_node *string, const char *kept) {
+int json_read_rest_of_string(json_parser *d, json_node *string, const char *kept) {
     char *copy = d->unescaped;
     for (;;) {
-        d->p = skip_plain(d->p);
+        d->p = json_skip_plain(d->p);
         unsigned char c = (unsigned char)*d->p;
         if (c == '"' && copy == d->unescaped) {
             *string = (json_node){JSON_STRING, (uint32_t)(d->p++ - kept), .text = kept};
@@ -109,15 +101,6 @@ static int read_rest_of_string(json_parser *d, json_node *string, const char *ke
             d->p += length ? length : 1;
         }
     }
-}
-
-// d->p is just after the opening quote. Most strings are plain ASCII, and need no call.
-__attribute__((always_inline)) static inline int read_string(json_parser *d, json_node *string) {
-    const char *start = d->p;
-    d->p = skip_plain(start);
-    if (*d->p != '"') return read_rest_of_string(d, string, start);
-    *string = (json_node){JSON_STRING, (uint32_t)(d->p++ - start), .text = start};
-    return 1;
 }
 
 // ---- numbers and words ----
@@ -208,7 +191,7 @@ static int read_object(json_parser *d, json_node *object, int depth) {
         if (!json_take(d, '"')) return json_bad(d, "expected a key");
         if (d->next == d->limit) return 0;
         json_node *key = d->next++;
-        if (!read_string(d, key)) return 0;
+        if (!json_read_string(d, key)) return 0;
         uint64_t bit = UINT64_C(1) << (key->count ? key->count * 5 + (uint8_t)key->text[0] : 0) % 64;
         if (sketch & bit && object->count < MAX_SCANNED_KEYS) {
             FOR_NAMES(earlier, object)
@@ -236,7 +219,7 @@ static int read_value(json_parser *d, int depth) {
     switch (*d->p) {
     case '{': d->p++; return read_object(d, node, depth);
     case '[': d->p++; return read_array(d, node, depth);
-    case '"': d->p++; return read_string(d, node);
+    case '"': d->p++; return json_read_string(d, node);
     case 't': return read_word(d, "true", node, (json_node){JSON_BOOLEAN, .integer = 1});
     case 'f': return read_word(d, "false", node, (json_node){JSON_BOOLEAN, .integer = 0});
     case 'n': return read_word(d, "null", node, (json_node){JSON_NULL, .integer = 0});
@@ -259,6 +242,8 @@ typedef struct {
     // NULL unless the nodes are the tree of this text.
     const char *text;
     size_t count;
+    // With the padding and the unescaped strings.
+    size_t whole_count;
     uint64_t values;
 } cached_tree;
 
@@ -314,7 +299,7 @@ static int parse(lua_State *L, cached_tree *tree, const char *text, size_t count
         vm_charge(L, 2 * d.values);
         vm_exceed(L, MOONRAFT_MEMORY);
     }
-    *tree = (cached_tree){nodes, tree->capacity, d.problem ? NULL : copy, count, d.values};
+    *tree = (cached_tree){nodes, tree->capacity, d.problem ? NULL : copy, count, (size_t)(d.unescaped - copy), d.values};
     vm_of(L)->has_met_json_limit = d.is_limit;
     if (d.problem) vm_fail(L, "%s at byte %d", json_problem(&d), (int)(d.p - copy) + 1);
     return !d.problem;
@@ -336,6 +321,11 @@ const json_node *json_parse(lua_State *L, int index) {
     const json_node *root = tree->memory;
     if ((size_t)(json_after(root) - root) > max_nodes) vm_exceed(L, MOONRAFT_MEMORY);
     return root;
+}
+
+const char *json_parsed_text(size_t *count) {
+    *count = cache[0].whole_count;
+    return cache[0].text;
 }
 
 int json_failure(lua_State *L) {

@@ -26,7 +26,7 @@ static int add_value(lua_State *L, int depth) {
                 if (!add_value(L, depth + 1)) return 0;
             }
         } else {
-            for (lua_pushnil(L); lua_next(L, -2); container.count++) {
+            for (lua_pushnil(L); table_next(L, -2); container.count++) {
                 if (lua_type(L, -2) != LUA_TSTRING) container.type = JSON_OTHER;
                 add(L, json_scalar_of(L, -2));
                 if (!add_value(L, depth + 1)) return 0;

@@ -94,11 +94,19 @@ __attribute__((always_inline)) static inline json_node json_scalar_of(lua_State 
     }
 }
 
+// lazy.c
+// Pushes a copy of a value.
+void json_push(lua_State *L, const json_node *value);
+// The same with lazy tables. The strings of the tree must lie in `text`.
+void json_push_lazily(lua_State *L, const json_node *tree, const char *text, size_t count);
+
 // json_parse.c
 // The tree of the string at `index`, which is valid until the next call. If it cannot read the text, it pushes nil and a
 // message, and returns NULL.
 const json_node *json_parse(lua_State *L, int index);
-// After that: completes the results of a function for scripts, and returns their number.
+// The memory in which the strings of that tree lie.
+const char *json_parsed_text(size_t *count);
+// After a failure: completes the results of a function for scripts, and returns their number.
 int json_failure(lua_State *L);
 // Or pushes a sentence about "the document", and returns it.
 const char *json_push_problem(lua_State *L);
@@ -141,6 +149,25 @@ static inline int json_bad(json_parser *d, const char *problem) {
 
 // The problem of a parser that has failed. It names a byte that the author of the text cannot see.
 const char *json_problem(const json_parser *d);
+
+static inline const char *json_skip_plain(const char *p) {
+    for (;; p += 8) {
+        uint64_t marks = json_special_bytes(p);
+        if (marks) return p + __builtin_ctzll(marks) / 8;
+    }
+}
+
+// The bytes from `kept` to d->p are plain.
+int json_read_rest_of_string(json_parser *d, json_node *string, const char *kept);
+
+// d->p is just after the opening quote. Most strings are plain ASCII, and need no call.
+__attribute__((always_inline)) static inline int json_read_string(json_parser *d, json_node *string) {
+    const char *start = d->p, *end = json_skip_plain(start);
+    d->p = end + (*end == '"');
+    if (*end != '"') return json_read_rest_of_string(d, string, start);
+    *string = (json_node){JSON_STRING, (uint32_t)(end - start), .text = start};
+    return 1;
+}
 
 // Reads the next value, which must not be an array or an object.
 int json_read_scalar(json_parser *d, json_node *node);

@@ -155,7 +155,7 @@ static const char *read_member(lua_State *L, wire_span text, const part *wanted)
         set_string(L, wanted->name);
     } else {
         if (type != LUA_TTABLE || array_is_marked(L, -1)) return wrong_type;
-        for (lua_pushnil(L); lua_next(L, -2); lua_pop(L, 1))
+        for (lua_pushnil(L); table_next(L, -2); lua_pop(L, 1))
             if (lua_type(L, -1) != LUA_TSTRING) return wrong_type;
         lua_setfield(L, OBJECT, wanted->name);
     }

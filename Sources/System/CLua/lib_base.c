@@ -11,7 +11,9 @@ static int base_setmetatable(lua_State *L) {
     luaL_checktype(L, 1, LUA_TTABLE);
     int type = lua_type(L, 2);
     luaL_argexpected(L, type == LUA_TNIL || type == LUA_TTABLE, 2, "nil or table");
+    lazy_complete(L, 1);
     if (type == LUA_TTABLE) {
+        lazy_complete(L, 2);
         static const char *const rejected[] = {"__gc", "__close", "__mode"};
         for (int i = 0; i < 3; i++) {
             lua_pushstring(L, rejected[i]);
@@ -24,6 +26,11 @@ static int base_setmetatable(lua_State *L) {
     lua_settop(L, 2);
     lua_setmetatable(L, 1);
     return 1;
+}
+
+static int call_completed(lua_State *L) {
+    if (lua_istable(L, 1)) lazy_complete(L, 1);
+    return call_stock(L);
 }
 
 static int base_collectgarbage(lua_State *L) {
@@ -71,8 +78,7 @@ static int os_date(lua_State *L) {
 
 int base_open(lua_State *L) {
     static const char *const kept[] = {
-        "assert", "error", "getmetatable", "ipairs", "pairs", "rawequal", "rawlen",
-        "rawset", "select", "tostring", "type",
+        "assert", "error", "ipairs", "pairs", "rawequal", "rawlen", "select", "tostring", "type",
     };
     lua_newtable(L);
     int globals = lua_gettop(L);
@@ -81,9 +87,9 @@ int base_open(lua_State *L) {
         lua_getfield(L, -1, kept[i]);
         lua_setfield(L, globals, kept[i]);
     }
-    lua_getfield(L, -1, "tonumber");
-    lua_pushcclosure(L, call_charged, 1);
-    lua_setfield(L, globals, "tonumber");
+    wrap_stock(L, globals + 1, globals, "tonumber", call_charged);
+    wrap_stock(L, globals + 1, globals, "getmetatable", call_completed);
+    wrap_stock(L, globals + 1, globals, "rawset", call_completed);
     lua_settop(L, globals);
     lua_pushliteral(L, "Lua 5.4");
     lua_setfield(L, globals, "_VERSION");

@@ -53,7 +53,7 @@ static void encode_table(lua_State *L, buffer *out, int index, int depth) {
         marshal_check_encodable(L, index);
         put_tag(L, out, MOONRAFT_MAP);
         lua_pushnil(L);
-        while (lua_next(L, index)) {
+        while (table_next(L, index)) {
             int top = lua_gettop(L);
             encode(L, out, top - 1, depth + 1);
             encode(L, out, top, depth + 1);
@@ -110,7 +110,7 @@ static void set_integer(lua_State *L, const char *name, int64_t value) {
     lua_setfield(L, -2, name);
 }
 
-// The value follows the key.
+// The value follows the key. A lazy table would cost as much as these six fields.
 static void push_pair(lua_State *L, const moonraft_pair *pair, const char *key) {
     lua_createtable(L, 0, 6);
     lua_pushlstring(L, key, pair->key_count);

@@ -17,7 +17,8 @@ int pending_next(lua_State *L) {
     lua_settop(L, 2);
     pending_check(L, 1);
     vm_thaw(L, 1);
-    if (lua_next(L, 1)) return 2;
+    lazy_complete(L, 1);
+    if (raw_next(L, 1)) return 2;
     lua_pushnil(L);
     return 1;
 }
@@ -26,6 +27,7 @@ int pending_rawget(lua_State *L) {
     luaL_checktype(L, 1, LUA_TTABLE);
     luaL_checkany(L, 2);
     lua_settop(L, 2);
+    lazy_complete(L, 1);
     lua_pushvalue(L, 2);
     if (lua_rawget(L, 1) != LUA_TNIL) return 1;
     pending_check(L, 1);

@@ -184,7 +184,7 @@ static void push_private_globals(lua_State *L) {
     int globals = lua_gettop(L);
     lua_rawgetp(L, LUA_REGISTRYINDEX, &key_env);
     luaL_getmetafield(L, -1, "__index");
-    for (lua_pushnil(L); lua_next(L, globals + 2); lua_settop(L, globals + 3)) {
+    for (lua_pushnil(L); table_next(L, globals + 2); lua_settop(L, globals + 3)) {
         lua_pushvalue(L, -2);
         if (!lua_istable(L, -2) || luaL_getmetafield(L, -2, "__index") == LUA_TNIL) lua_pushvalue(L, -2);
         lua_rawset(L, globals);

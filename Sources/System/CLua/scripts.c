@@ -12,7 +12,7 @@ static void keep(lua_State *L, int entry, int phase, const char *field) {
     lua_pushstring(L, field);
     int type = lua_rawget(L, entry);
     if (type == LUA_TTABLE) {
-        for (lua_pushnil(L); lua_next(L, copy + 1); lua_settop(L, copy + 2)) {
+        for (lua_pushnil(L); table_next(L, copy + 1); lua_settop(L, copy + 2)) {
             if (lua_type(L, -2) != LUA_TSTRING || !lua_isfunction(L, -1))
                 luaL_error(L, "%s must map names to functions", field);
             lua_pushvalue(L, -2);

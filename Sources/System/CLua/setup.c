@@ -19,7 +19,7 @@ int vm_thaw(lua_State *L, int index) {
     return 1;
 }
 
-static int frozen_pairs(lua_State *L) {
+static int begin_pairs(lua_State *L) {
     lua_pushcfunction(L, pending_next);
     lua_pushvalue(L, 1);
     return 2;
@@ -28,7 +28,7 @@ static int frozen_pairs(lua_State *L) {
 void vm_freeze(lua_State *L) {
     lua_createtable(L, 0, 0);
     lua_createtable(L, 0, 4);
-    lua_pushcfunction(L, frozen_pairs);
+    lua_pushcfunction(L, begin_pairs);
     lua_setfield(L, -2, "__pairs");
     lua_pushvalue(L, -3);
     lua_setfield(L, -2, "__index");
@@ -188,6 +188,7 @@ int vm_set_up(lua_State *L) {
     lua_pushboolean(L, 0);
     lua_setfield(L, -2, "__metatable");
     lua_rawsetp(L, LUA_REGISTRYINDEX, &key_array);
+    lazy_open(L, begin_pairs);
 
     // The metatable of strings: it has the methods, and scripts cannot change it.
     lua_pushliteral(L, "");
@@ -204,7 +205,7 @@ int vm_set_up(lua_State *L) {
     int names = lua_gettop(L);
     int count = 0;
     lua_pushnil(L);
-    while (lua_next(L, 1)) {
+    while (table_next(L, 1)) {
         if (lua_istable(L, -1)) {
             lua_pushvalue(L, -2);
             lua_rawseti(L, names, ++count);

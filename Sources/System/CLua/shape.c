@@ -104,7 +104,7 @@ int json_shape(lua_State *L) {
     const char **paths = lua_newuserdatauv(L, sizeof(char *) * MAX_FIELDS, 0);
     size_t count = 0;
     lua_pushnil(L);
-    while (lua_next(L, 1)) {
+    while (table_next(L, 1)) {
         if (lua_type(L, -2) != LUA_TSTRING || lua_type(L, -1) != LUA_TSTRING)
             return luaL_error(L, "fields must be a table of paths and types");
         if (count == MAX_FIELDS) return luaL_error(L, "a shape has at most %d fields", MAX_FIELDS);

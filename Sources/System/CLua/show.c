@@ -65,7 +65,7 @@ static void add_value(writer *w, int index);
 
 static int is_empty(lua_State *L, int table) {
     lua_pushnil(L);
-    if (!lua_next(L, table)) return 1;
+    if (!table_next(L, table)) return 1;
     lua_pop(L, 2);
     return 0;
 }
@@ -93,7 +93,7 @@ static const key *push_keys(writer *w, int table, size_t *count) {
     lua_newtable(L);
     int array = lua_gettop(L);
     *count = 0;
-    for (lua_pushnil(L); *count <= (w->end - w->count) / 2 && lua_next(L, table);) {
+    for (lua_pushnil(L); *count <= (w->end - w->count) / 2 && table_next(L, table);) {
         lua_pop(L, 1);
         lua_pushvalue(L, -1);
         lua_rawseti(L, array, (lua_Integer)++*count);
@@ -291,7 +291,7 @@ void show_log_arguments(lua_State *L) {
     pending_check(L, 2);
     lua_newtable(L);
     lua_pushnil(L);
-    for (int count = 0; count < MAX_LOG_FIELDS && lua_next(L, 2); count++) {
+    for (int count = 0; count < MAX_LOG_FIELDS && table_next(L, 2); count++) {
         // The host writes a number with all its digits.
         if (lua_type(L, 5) != LUA_TNUMBER) replace_with_text(L, 5);
         lua_pushvalue(L, 4);

@@ -107,7 +107,7 @@ static int copy_value(decoder *d, int depth) {
     int source = lua_gettop(L);
     array_is_marked(L, source) ? array_push(L) : lua_newtable(L);
     lua_pushnil(L);
-    while (lua_next(L, source)) {
+    while (table_next(L, source)) {
         if (!copy_value(d, depth + 1)) return 0;
         lua_pushvalue(L, -2);
         lua_insert(L, -2);
@@ -158,7 +158,7 @@ static int read_key(decoder *d, int depth) {
 static int merge_one(lua_State *L, int target) {
     if (!lua_istable(L, -1) || array_is_marked(L, -1)) return 0;
     lua_pushnil(L);
-    while (lua_next(L, -2)) {
+    while (table_next(L, -2)) {
         vm_charge(L, 1);
         lua_pushvalue(L, -2);
         if (lua_rawget(L, target) == LUA_TNIL) {
