@@ -73,20 +73,34 @@ import Testing
         #expect(machine.state.leaseKeys(2, .keys(atMost: 2)) == nil)
     }
 
+    private func found(_ detail: LeaseKeys.Detail) -> [String]? {
+        machine.state.leaseKeys(1, detail)?.attached.keys.map { String(decoding: $0, as: UTF8.self) }
+    }
+
     @Test func boundsCoverTheKeysAndAnExactQueryNarrowsThem() {
-        func found(_ detail: LeaseKeys.Detail) -> [String]? {
-            machine.state.leaseKeys(1, detail)?.attached.keys.map { String(decoding: $0, as: UTF8.self) }
-        }
         machine.grant(1, ttl: 5)
-        for key in ["c", "d", "e"] { machine.put(key, "", lease: 1) }
-        #expect(found(.bounds) == ["c", "e"] && found(.count) == [])
-        for key in ["a", "g"] { machine.put(key, "", lease: 1) }
-        #expect(found(.bounds) == ["a", "g"])
-        machine.delete("a")
-        #expect(
-            found(.bounds) == ["a", "g"] && found(.keys(atMost: 2)) == ["c", "g"] && found(.bounds) == ["c", "g"])
-        machine.delete("c", "e")
-        #expect(found(.bounds) == ["e", "g"] && machine.state.leaseKeys(1, .count)?.attached.count == 2)
+        for key in ["a", "a1", "a2"] { machine.put(key, "", lease: 1) }
+        #expect(found(.bounds) == ["a", "a2"] && found(.count) == [])
+        for key in ["a9", "g"] { machine.put(key, "", lease: 1) }
+        #expect(found(.bounds) == ["a", "a9", "g", "g"])
+        machine.delete("g")
+        #expect(found(.bounds) == ["a", "a9", "g", "g"])
+        #expect(found(.keys(atMost: 2)) == ["a", "a9"] && found(.bounds) == ["a", "a9"])
+        machine.delete("a", "a2")
+        #expect(found(.bounds) == ["a2", "a9"] && machine.state.leaseKeys(1, .count)?.attached.count == 2)
+    }
+
+    @Test(arguments: [false, true]) func noRangeOfALeaseSpansTwoDirectories(isAskedEarly: Bool) throws {
+        machine.grant(1, ttl: 5)
+        let keys = (0..<600).map { "/\(["a", "locks", "services", "z"][$0 % 4])/\($0 * 7919 % 1000)" }
+        for key in keys {
+            machine.put(key, "", lease: 1)
+            if isAskedEarly { _ = found(.bounds) }
+        }
+        let bounds = try #require(found(.bounds))
+        let ranges = stride(from: 0, to: bounds.count, by: 2).map { bounds[$0]...bounds[$0 + 1] }
+        #expect(ranges.count <= 8 && ranges.allSatisfy { $0.lowerBound.prefix(2) == $0.upperBound.prefix(2) })
+        #expect(keys.allSatisfy { key in ranges.contains { $0.contains(key) } })
     }
 
     @Test func leasesAreListedForWhoMayReadAllTheirKeys() {

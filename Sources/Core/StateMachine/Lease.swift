@@ -65,10 +65,10 @@ final class Lease {
     /// The keys that a user must be allowed to write in order to use the lease.
     func guardedKeys(for user: AuthName) -> Set<HashedKey> { scriptKeys.guarded(keys, for: user.text) }
 
-    /// - Parameter areExact: whether both must be keys of the lease.
-    func findBounds(areExact: Bool) -> KeyBounds? {
-        if bounds == nil || (areExact && bounds?.areExact == false) { bounds = KeyBounds(keys) }
-        return bounds
+    func findBounds() -> KeyBounds {
+        let found = bounds ?? KeyBounds(keys)
+        bounds = found
+        return found
     }
 
     /// The keys in ascending order.

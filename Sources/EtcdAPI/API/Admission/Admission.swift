@@ -24,7 +24,7 @@ package final class Admission {
     var leases: RequestLeases?
     /// The leases to which scripts have attached keys in an earlier evaluation, although the client has not named them.
     var chosenLeases: Set<Int64> = []
-    /// Whether an `authz` hook has rejected the range that covers the keys of the leases.
+    /// Whether an `authz` hook has rejected the ranges that cover the keys of the leases.
     var needsEachLeaseKey = false
     /// Whether the member deletes keys by itself (``PluginRequest/isForced``).
     var isForced = false

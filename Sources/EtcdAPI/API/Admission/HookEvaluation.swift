@@ -106,7 +106,7 @@ final class HookEvaluation {
     func leaseDetail(needsEachKey: Bool) -> LeaseKeys.Detail {
         let shown = LeaseKeys.Detail.keys(atMost: request.maxShownLeaseKeys)
         if request.endsLease { return shown }
-        // The range has been rejected, and the lease would expire although its holder may write all its keys.
+        // The ranges have been rejected, and the lease would expire although its holder may write all its keys.
         if needsEachKey && chain.set.acceptsLeaseRanges { return .keys(atMost: PluginRequest.maxEndingKeys) }
         guard chain.set.selects(request.rpc).contains(.authz) else { return .count }
         return chain.set.acceptsLeaseRanges ? .bounds : shown

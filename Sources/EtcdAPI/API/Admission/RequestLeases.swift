@@ -20,7 +20,7 @@ struct RequestLeases {
         self.detail = detail
     }
 
-    /// Whether `authz` sees a range that may be wider than necessary.
+    /// Whether `authz` sees ranges that may be wider than necessary.
     var showsBounds: Bool { detail == .bounds && found.values.contains { !$0.guarded.isComplete } }
 
     /// The leases that a request uses, without duplicates.
@@ -43,8 +43,9 @@ struct RequestLeases {
     func attachGuardedKeys(to request: inout PluginRequest) {
         if !unknown.isEmpty && request.endsLease { return }
         let lists = found.sorted { $0.key < $1.key }.map(\.value.guarded)
-        let limit: Int? = if case .keys(let limit) = detail { limit } else { nil }
-        request.attach(leaseKeys: lists.flatMap(\.keys), count: lists.reduce(0) { $0 + $1.count }, atMost: limit)
+        let count = lists.reduce(0) { $0 + $1.count }
+        guard case .keys(let limit) = detail else { return request.attach(leaseRanges: lists, count: count) }
+        request.attach(leaseKeys: lists.flatMap(\.keys), count: count, atMost: limit)
     }
 
     /// Replaces these keys by what the other hooks see: the keys that the request deletes, or else only their number.

@@ -20,8 +20,8 @@ extension HostFunction {
             Definition(
                 "hook", "lease_ranges", [.initialize], [],
                 """
-                Lets `authz` judge the keys of a lease as one range that covers them, which takes the same time for \
-                any number of keys. If the hook rejects the range, it runs again with the keys themselves, so it \
+                Lets `authz` judge the keys of a lease as a few ranges that cover them, which takes the same time for \
+                any number of keys. If the hook rejects these, it runs again with the keys themselves, so it \
                 should neither log nor count its rejections.
                 """)
         case .hookCertificates:

@@ -2,6 +2,7 @@
 // puts changed operations back into them.
 
 import MoonraftKVCodec
+import MoonraftStateMachine
 
 /// One operation of a request. docs/plugins/hooks.md#operations lists the fields of each kind.
 package struct PluginOp: Sendable, Equatable {
@@ -209,6 +210,18 @@ package struct PluginRequest: Sendable, Equatable {
             let last = keys.max(by: { $0.lexicographicallyPrecedes($1) })
         {
             ops.append(PluginOp(kind: kind, key: first, rangeEnd: last + [0]))
+        }
+    }
+
+    /// The same for leases that do not end, from queries of their bounds or their count.
+    package mutating func attach(leaseRanges lists: [LeaseKeys.List], count: Int) {
+        leaseKeys = count
+        for list in lists {
+            for i in stride(from: 0, to: list.keys.count, by: list.areRanges ? 2 : 1) {
+                let isRange = list.areRanges && list.keys[i] != list.keys[i + 1]
+                ops.append(
+                    PluginOp(kind: .leaseKey, key: list.keys[i], rangeEnd: isRange ? list.keys[i + 1] + [0] : []))
+            }
         }
     }
 
