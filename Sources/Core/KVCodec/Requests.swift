@@ -178,9 +178,9 @@ package struct CompareView {
 }
 
 /// `etcdserverpb.RequestOp`: the last member of the oneof on the wire; `.none` when nothing is set.
-package indirect enum RequestOpView {
+package enum RequestOpView {
     case none
-    case range(RangeRequestView)
+    indirect case range(RangeRequestView)
     case put(PutRequestView)
     case deleteRange(DeleteRangeRequestView)
     case txn(TxnRequestView)

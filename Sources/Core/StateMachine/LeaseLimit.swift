@@ -17,9 +17,8 @@ package struct LeaseLimit: Sendable {
         return entry.withUnsafeBytes { entry in
             // The end of another lease has no such operation, so it is never rejected for what its scripts add.
             guard let operation = RequestOpView(entry: entry) else { return false }
-            let added = (try? PluginWriteSet(Command.parse(entry).writeSet))?.writes ?? []
-            return rejects(operation, lessor)
-                || added.contains { write in write.key.withUnsafeBytes { rejects($0, on: write.lease, lessor) } }
+            let added = (try? WriteSetView(Command.parse(entry).writeSet))?.writes ?? []
+            return rejects(operation, lessor) || added.contains { rejects($0.key, on: $0.lease, lessor) }
         }
     }
 

@@ -153,13 +153,14 @@ final class Lessor {
     }
 
     /// Records that a script attaches a key. A key that is on the lease already stays what it is.
-    func noteCause(of write: AddedWrite) {
-        guard let lease = leases[write.lease], !lease.isShared, !lease.keys.contains(HashedKey(bytes: write.key)) else {
+    func noteCause(of write: AddedWriteView) {
+        guard let lease = leases[write.lease], !lease.isShared, !lease.keys.contains(HashedKey(write.key)) else {
             return
         }
         // Such a caller was not asked for its access to the lease, and gets none.
-        let followsKey = write.cause.map { lease.keys.contains(HashedKey(bytes: $0.key)) } ?? false
-        if lease.scriptKeys.add(write.key, by: write.author, for: followsKey ? nil : write.cause) {
+        let cause = write.cause
+        let followsKey = cause.map { lease.keys.contains(HashedKey(bytes: $0.key)) } ?? false
+        if lease.scriptKeys.add(write.key.array, by: write.plugin, for: followsKey ? nil : cause) {
             changed.insert(lease.id)
         }
     }

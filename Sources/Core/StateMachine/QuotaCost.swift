@@ -28,7 +28,7 @@ package enum QuotaCost {
         }
         return entry.withUnsafeBytes { bytes in
             guard let command = try? Command.parse(bytes) else { return 0 }
-            let added = (try? PluginWriteSet.cost(in: command.writeSet)) ?? 0
+            let added = (try? WriteSetView.cost(in: command.writeSet)) ?? 0
             switch command.kind {
             case .put: return added &+ ((try? PutRequestView(command.body)).map(put) ?? 0)
             case .txn: return added &+ ((try? TxnRequestView(command.body)).map { txn($0, put) } ?? 0)

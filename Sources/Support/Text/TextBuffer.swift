@@ -31,10 +31,10 @@ package final class TextBuffer {
     }
 
     /// Grows the text by `length` bytes, which the caller fills.
-    private func extend(by length: Int) -> UnsafeMutableRawBufferPointer {
+    @inline(__always) private func extend(by length: Int) -> UnsafeMutableRawBufferPointer {
         if storage.count - count < length { resize(to: max(storage.count * 2, count + length)) }
-        count += length
-        return UnsafeMutableRawBufferPointer(rebasing: storage[count - length..<count])
+        defer { count += length }
+        return UnsafeMutableRawBufferPointer(start: storage.baseAddress?.advanced(by: count), count: length)
     }
 
     private func resize(to capacity: Int) {

@@ -68,11 +68,11 @@ extension StateMachine {
     /// Checks the leases to which scripts attach keys for a caller. Call it before the first write.
     ///
     /// - Throws: `permissionDenied`.
-    func checkLeases(of writes: [AddedWrite], _ requester: Principal?) throws(ApplyError) {
+    func checkLeases(of writes: [AddedWriteView], _ requester: Principal?) throws(ApplyError) {
         guard requester != nil, featureLevel >= .release06 else { return }
         for write in writes where write.lease != 0 && !isShared(write.lease) {
             // If the key or its cause is on the lease already, the write changes nobody's access.
-            let isThere = [write.key, write.cause?.key ?? []].contains {
+            let isThere = [write.key.array, write.cause?.key ?? []].contains {
                 lessor.lease(write.lease)?.keys.contains(HashedKey(bytes: $0)) == true
             }
             if !isThere { try checkLease(write.lease, requester) }

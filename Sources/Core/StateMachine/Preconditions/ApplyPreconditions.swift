@@ -26,12 +26,12 @@ extension StateMachine {
     /// - Throws: `malformed`.
     package func evaluate(
         _ preconditions: UnsafeRawBufferPointer, of kind: Command.Kind, _ body: UnsafeRawBufferPointer,
-        adding writeSet: PluginWriteSet? = nil
+        adding encodedWriteSet: UnsafeRawBufferPointer
     ) throws(ApplyError) -> (unmet: [Int], forbids: Bool) {
-        guard let writeSet else { return try evaluate(preconditions, kind, body, nil) }
+        let writeSet = try WriteSetView(encodedWriteSet, endsLease: true)
         openWriteSet = OpenWriteSet(writes: [], leases: writeSet.leases, now: .never)
         defer { openWriteSet = nil }
-        return try evaluate(preconditions, kind, body, try WritePlan(self, kind, body, writeSet))
+        return try evaluate(preconditions, kind, body, try WritePlan(self, kind, body, writeSet.writes))
     }
 
     func evaluate(

@@ -38,8 +38,8 @@ extension StateMachine {
 
     private func dryRun(_ command: Command.Parts, cost: Int64, into result: inout DryRunResult) throws(ApplyError) {
         let requester = try admit(command)
-        let writeSet = command.writeSet.isEmpty ? PluginWriteSet() : try PluginWriteSet(command.writeSet)
-        let plan = try WritePlan(self, command.kind, command.body, writeSet)
+        let writeSet = try WriteSetView(command.writeSet)
+        let plan = try WritePlan(self, command.kind, command.body, writeSet.writes)
         result.succeeds = plan.succeeds
         result.paths = plan.paths
         openWriteSet = OpenWriteSet(writes: [], leases: writeSet.leases, now: .never)

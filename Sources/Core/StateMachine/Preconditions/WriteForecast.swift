@@ -32,8 +32,8 @@ struct WriteForecast {
     }
 
     /// Adds the put of a plugin. These come last.
-    mutating func put(_ write: AddedWrite) {
-        add(Put(key: write.key, valueLength: write.value?.count, lease: write.lease, value: write.value))
+    mutating func put(_ write: AddedWriteView) {
+        add(Put(key: write.key.array, valueLength: write.value?.count, lease: write.lease, value: write.value?.array))
     }
 
     private mutating func add(_ put: Put) {

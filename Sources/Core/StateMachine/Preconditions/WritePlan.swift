@@ -12,7 +12,7 @@ struct WritePlan {
     /// The command's own operations in order, with their paths in a transaction.
     private var own: [(path: String, operation: Operation)] = []
     /// All writes that plugins have added, and whether each one runs.
-    private var writeSet: [AddedWrite] = []
+    private var writeSet: [AddedWriteView] = []
     private var isRunning: [Bool] = []
     /// False if the command is a transaction that takes its failure branch.
     private(set) var succeeds = true
@@ -21,7 +21,7 @@ struct WritePlan {
     ///
     /// - Throws: `malformed`.
     init(
-        _ machine: StateMachine, _ kind: Command.Kind, _ body: UnsafeRawBufferPointer, _ writeSet: PluginWriteSet? = nil
+        _ machine: StateMachine, _ kind: Command.Kind, _ body: UnsafeRawBufferPointer, _ writes: [AddedWriteView] = []
     ) throws(ApplyError) {
         switch kind {
         case .put: own = [("", .put(try decode(body, as: PutRequestView.init)))]
@@ -43,10 +43,9 @@ struct WritePlan {
                 .map { ("", .delete($0, [])) }
         default: break
         }
-        guard let writes = writeSet?.writes, !writes.isEmpty else { return }
         let paths = writes.allSatisfy(\.path.isEmpty) ? [] : paths
-        self.writeSet = writes
-        isRunning = writes.indices.map { writes[$0].path.isEmpty || paths.contains(writes[$0].path) }
+        writeSet = writes
+        isRunning = writes.map { $0.path.isEmpty || paths.contains(String(decoding: $0.path, as: UTF8.self)) }
     }
 
     private mutating func add(_ request: TxnRequestView, _ branches: inout ArraySlice<Bool>, at start: String) {
@@ -66,9 +65,9 @@ struct WritePlan {
     var paths: Set<String> { Set(own.map(\.path)) }
 
     /// The added writes that run.
-    var added: [AddedWrite] { isRunning.contains(false) ? running(among: writeSet.count) : writeSet }
+    var added: [AddedWriteView] { isRunning.contains(false) ? running(among: writeSet.count) : writeSet }
 
-    private func running(among count: Int) -> [AddedWrite] {
+    private func running(among count: Int) -> [AddedWriteView] {
         zip(writeSet.prefix(count), isRunning).filter(\.1).map(\.0)
     }
 
@@ -108,8 +107,8 @@ struct WritePlan {
         }
         for write in running(among: addedCount).withoutOverwritten {
             if write.value == nil {
-                forecast.delete(write.key, write.rangeEnd)
-            } else if interval?.contains(write.key) ?? true {
+                forecast.delete(write.key.array, write.rangeEnd.array)
+            } else if interval?.contains(write.key.array) ?? true {
                 forecast.put(write)
             }
         }

@@ -6,7 +6,7 @@ extension StateMachine {
     @inline(never) func checkDerivations(after entry: [UInt8], _ result: inout ApplyResult) {
         // The first revision of a restored lineage changes no key, and the state was restored together with the keys.
         if result.effect == .revisionRaised { return }
-        let seenBy = entry.withUnsafeBytes { try? PluginWriteSet.seenBy(in: try Command.parse($0).writeSet) } ?? []
+        let seenBy = entry.withUnsafeBytes { try? WriteSetView.seenBy(in: try Command.parse($0).writeSet) } ?? []
         let broken = timers.claims.filter { derivation in
             guard timers[derivation.job]?.job?.isOutdated == false else { return false }
             // A migration changes keys without events.

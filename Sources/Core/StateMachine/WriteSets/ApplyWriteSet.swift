@@ -8,12 +8,14 @@ extension StateMachine {
     func applyWithWriteSet(_ command: Command.Parts, _ requester: Principal?, _ now: LeaseTime)
         throws(ApplyError) -> ApplyResult
     {
-        let writeSet = try PluginWriteSet(
+        let writeSet = try WriteSetView(
             command.writeSet, endsLease: command.kind == .leaseRevoke && featureLevel >= .release06)
         guard command.kind.writesKeys else { throw .malformed }
         if let step = writeSet.timer, !timers.admits(step) { throw .timerStepTaken }
         let stale = firstStale(writeSet.reads)
-        let plan = try WritePlan(self, command.kind, command.body, writeSet)
+        // Most added writes run whatever the command does.
+        let needsPlan = !command.preconditions.isEmpty || writeSet.writes.contains { !$0.path.isEmpty }
+        let plan = needsPlan ? try WritePlan(self, command.kind, command.body, writeSet.writes) : nil
         if hasReadDamage { throw .dataLoss }
         if let stale {
             var result = ApplyResult(error: .conflict, unmet: [stale.position], revision: store.currentRevision)
@@ -21,7 +23,7 @@ extension StateMachine {
             return result
         }
 
-        let added = plan.added
+        let added = plan?.added ?? writeSet.writes
         openWriteSet = OpenWriteSet(
             writes: added.withoutOverwritten, leases: writeSet.leases, now: now, signature: command.signature)
         defer { openWriteSet = nil }
@@ -52,7 +54,7 @@ extension StateMachine {
 
     private typealias StaleRead = (position: Int, key: [UInt8])
 
-    private func contention(_ writeSet: PluginWriteSet, lostAt stale: StaleRead?) -> Contention {
+    private func contention(_ writeSet: WriteSetView, lostAt stale: StaleRead?) -> Contention {
         let first = stale.map { [writeSet.reads[$0.position].interval] } ?? []
         var contention = Contention(
             proposer: writeSet.proposer, isLost: stale != nil,
@@ -65,16 +67,15 @@ extension StateMachine {
 
     // MARK: Checks
 
-    private func firstStale(_ reads: [TrackedRead]) -> StaleRead? {
+    private func firstStale(_ reads: [TrackedReadView]) -> StaleRead? {
         if reads.isEmpty { return nil }
         store.begin(reader: reader)
         defer { store.commit() }
         for (position, read) in reads.enumerated() {
             var changed: [UInt8]?
-            let isValid = read.key.withUnsafeBytes { key in
-                read.rangeEnd.withUnsafeBytes { holds(read.expectation, key, $0, &changed) }
+            if !holds(read.expectation, read.key, read.rangeEnd, &changed) {
+                return (position, changed ?? read.key.array)
             }
-            if !isValid { return (position, changed ?? read.key) }
         }
         return nil
     }
@@ -117,7 +118,7 @@ extension StateMachine {
     }
 
     /// - Throws: `leaseTTLTooLarge`, `leaseNotFound`, `permissionDenied`, `corrupt`, `noSpace`.
-    func check(_ leases: [SharedLease], _ writes: [AddedWrite], _ command: Command.Parts, _ requester: Principal?)
+    func check(_ leases: [SharedLease], _ writes: [AddedWriteView], _ command: Command.Parts, _ requester: Principal?)
         throws(ApplyError)
     {
         for lease in leases where lease.ttlSeconds > configuration.maxLeaseTTLSeconds { throw .leaseTTLTooLarge }
@@ -154,20 +155,21 @@ extension StateMachine {
     }
 
     private func commit(adding open: OpenWriteSet) -> EventBatch? {
-        var plugin: String?
+        var author: KeySlice?
         for write in open.writes {
-            if exchange(&plugin, with: write.author) != write.author {
-                attribute(to: Author.stored(.plugin, plugin: write.author, signature: open.signature))
+            if exchange(&author, with: KeySlice(write.author)) != KeySlice(write.author) {
+                attribute(to: Author.stored(.plugin, plugin: write.plugin, signature: open.signature))
             }
-            write.key.withUnsafeBytes { key in
-                guard let value = write.value else {
-                    return write.rangeEnd.withUnsafeBytes { _ = delete(key, $0) }
-                }
+            guard let value = write.value else {
+                _ = delete(write.key, write.rangeEnd)
+                continue
+            }
+            if write.lease != 0 {
                 // The client that last used the lease may have no permission for this key.
                 lessor.lease(write.lease)?.writer = nil
-                if write.lease != 0, featureLevel >= .release06 { lessor.noteCause(of: write) }
-                value.withUnsafeBytes { put(key, $0, lease: write.lease) }
+                if featureLevel >= .release06 { lessor.noteCause(of: write) }
             }
+            put(write.key, value, lease: write.lease)
         }
         return store.commit()
     }

@@ -2,9 +2,8 @@
 // member checks the reads when it applies the command, and then runs the writes in the command's revision.
 //
 // An entry has its write set between the preconditions and the body (Command.swift), as the message
-// `Additions` of proto/formats/state.proto.
+// `Additions` of proto/formats/state.proto. The types here build it, and apply reads it in place (WriteSetView.swift).
 
-import MoonraftFormats
 import MoonraftKVCodec
 
 /// The write set of one command.
@@ -54,59 +53,6 @@ package struct PluginWriteSet: Equatable, Sendable {
             for fingerprint in seenBy { writer.message(9, fingerprint) }
         }
     }
-
-    /// - Parameter endsLease: whether there may be more writes and reads than otherwise.
-    /// - Throws: `malformed`.
-    package init(_ bytes: UnsafeRawBufferPointer, endsLease: Bool = false) throws(ApplyError) {
-        try readFields(bytes) { (reader, tag) throws(DecodeError) in
-            switch tag.field {
-            case 1: proposer = try reader.uint64(tag)
-            case 2: reads.append(try TrackedRead(try reader.slice(tag)))
-            case 3: writes.append(try AddedWrite(try reader.slice(tag)))
-            case 4:
-                guard let fields = try? NumberFields(try reader.slice(tag)), fields[1] != 0 else { throw .truncated }
-                leases.append(SharedLease(id: fields[1], ttlSeconds: fields[2], lifetimeSeconds: fields[3]))
-            case 5:
-                guard let step = try? TimerStep(try reader.slice(tag)) else { throw .truncated }
-                timer = step
-            case 6: reservationMilliseconds = try reader.uint64(tag)
-            case 7: isRetry = try reader.bool(tag)
-            case 8: missedBy.append(try reader.text(tag))
-            case 9: seenBy.append(try reader.slice(tag).array)
-            default: try reader.skip(tag)
-            }
-        }
-        guard endsLease || (writes.count <= Self.maxWrites && reads.count <= Self.maxReads) else { throw .malformed }
-    }
-
-    /// The ``QuotaCost`` of all added puts, whichever of them will run. It reads them in place.
-    static func cost(in bytes: UnsafeRawBufferPointer) throws(DecodeError) -> Int64 {
-        var cost: Int64 = 0
-        var reader = ProtoReader(bytes)
-        while let write = try reader.nextSlice(ofField: 3) {
-            var fields = ProtoReader(write)
-            if let put = try fields.nextSlice(ofField: 3) { cost &+= QuotaCost.put(try PutRequestView(put)) }
-        }
-        return cost
-    }
-
-    /// Decodes only ``seenBy``.
-    static func seenBy(in bytes: UnsafeRawBufferPointer) throws(DecodeError) -> [Derivation.Fingerprint] {
-        var fingerprints: [Derivation.Fingerprint] = []
-        var reader = ProtoReader(bytes)
-        while let fingerprint = try reader.nextSlice(ofField: 9) { fingerprints.append(fingerprint.array) }
-        return fingerprints
-    }
-}
-
-/// The write set of the command that is being applied.
-struct OpenWriteSet {
-    /// The writes that run.
-    let writes: [AddedWrite]
-    let leases: [SharedLease]
-    let now: LeaseTime
-    /// That of the command, whose entry outlives this.
-    var signature = UnsafeRawBufferPointer(start: nil, count: 0)
 }
 
 /// A put or a delete that a plugin adds to a command.
@@ -135,34 +81,6 @@ package struct AddedWrite: Equatable, Sendable {
         self.lease = lease
     }
 
-    fileprivate init(_ bytes: UnsafeRawBufferPointer) throws(DecodeError) {
-        self.init(author: "", key: [], value: nil)
-        var reader = ProtoReader(bytes)
-        while let tag = try reader.next() {
-            switch tag.field {
-            case 1: author = try reader.text(tag)
-            case 2: path = try reader.text(tag)
-            case 3:
-                let put = try PutRequestView(try reader.slice(tag))
-                key = put.key.array
-                rangeEnd = []
-                value = put.value.array
-                lease = put.lease
-            case 4:
-                let delete = try DeleteRangeRequestView(try reader.slice(tag))
-                key = delete.key.array
-                rangeEnd = delete.rangeEnd.array
-                value = nil
-                lease = 0
-            case 5:
-                guard let proto = try? Format_Cause(decoding: try reader.slice(tag)) else { throw .truncated }
-                cause = AttachmentCause(proto: proto)
-            default: try reader.skip(tag)
-            }
-        }
-        if key.isEmpty { throw .truncated }
-    }
-
     fileprivate func encode(into writer: inout ByteWriter) {
         writer.string(1, author)
         writer.string(2, path)
@@ -176,24 +94,6 @@ package struct AddedWrite: Equatable, Sendable {
 
     /// What it counts towards the quota, in bytes.
     var cost: Int64 { value.map { QuotaCost.keyOverhead &+ Int64(key.count &+ $0.count) } ?? 0 }
-}
-
-extension [AddedWrite] {
-    /// Leaves out each write of a single key that a later write undoes, so watchers get one event for such a key.
-    var withoutOverwritten: Self {
-        guard count > 1 else { return self }
-        var later = Set<HashedKey>(minimumCapacity: count)
-        var laterRanges: [KeyInterval] = []
-        let kept = indices.reversed().filter { position in
-            let key = self[position].key
-            guard self[position].rangeEnd.isEmpty else {
-                laterRanges.append(KeyInterval(key, self[position].rangeEnd))
-                return true
-            }
-            return later.insert(HashedKey(bytes: key)).inserted && !laterRanges.contains { $0.contains(key) }
-        }
-        return kept.count == count ? self : kept.reversed().map { self[$0] }
-    }
 }
 
 /// A lease for keys that a plugin gives about the same end of life. The first put that uses it grants it. Clients can

@@ -39,38 +39,6 @@ package struct TrackedRead: Hashable, Sendable {
         if case .leased(let lease, _, _) = expectation { KeyInterval(lease: lease) } else { KeyInterval(key, rangeEnd) }
     }
 
-    init(_ bytes: UnsafeRawBufferPointer) throws(DecodeError) {
-        var kind = Int64(0)
-        var keys = 0
-        var number = Int64(0)
-        var value = [UInt8]()
-        var lease = Int64(0)
-        key = []
-        rangeEnd = []
-        var reader = ProtoReader(bytes)
-        while let tag = try reader.next() {
-            switch tag.field {
-            case 1: kind = try reader.int64(tag)
-            case 2: key = try reader.slice(tag).array
-            case 3: rangeEnd = try reader.slice(tag).array
-            case 4: keys = Int(truncatingIfNeeded: try reader.int64(tag))
-            case 5: number = try reader.int64(tag)
-            case 6: value = try reader.slice(tag).array
-            case 7: lease = try reader.int64(tag)
-            default: try reader.skip(tag)
-            }
-        }
-        switch kind {
-        case 1: expectation = .unchanged(keys: keys, since: number)
-        case 2: expectation = .keys(keys)
-        case 3: expectation = .keysAtLeast(keys)
-        case 4: expectation = .size(keys: keys, bytes: Int(truncatingIfNeeded: number))
-        case 5: expectation = .value(value)
-        case 6: expectation = .leased(lease, keys: keys, since: number)
-        default: throw .truncated
-        }
-    }
-
     func encode(into writer: inout ByteWriter) {
         let (kind, keys, number): (Int64, Int, Int64) =
             switch expectation {

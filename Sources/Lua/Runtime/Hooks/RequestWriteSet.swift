@@ -18,8 +18,10 @@ extension PluginRequest {
         guard isExtended || !reads.isEmpty || preconditions?.namesOperations == true else { return nil }
         var writeSet = PluginWriteSet()
         writeSet.reads = reads
-        let byLifetime = Dictionary(grouping: ops.indices.filter { ops[$0].ttl != 0 }) { ops[$0].ttl }
-        for (seconds, positions) in byLifetime.sorted(by: { $0.key < $1.key }) {
+        let expiring = ops.indices.filter { ops[$0].ttl != 0 }
+        let byLifetime =
+            expiring.isEmpty ? [] : Dictionary(grouping: expiring) { ops[$0].ttl }.sorted { $0.key < $1.key }
+        for (seconds, positions) in byLifetime {
             let shared = lease(seconds, positions.count)
             for i in positions { ops[i].lease = shared.id }
             if let known = writeSet.leases.firstIndex(where: { $0.id == shared.id }) {

@@ -71,14 +71,15 @@ package class EvaluatingStore: PolicyStoreView {
 
     private func unmet(encoded: [UInt8], of preconditions: RequestPreconditions, by request: PluginRequest) -> [Int] {
         withCommand(for: request, preconditions) { command in
-            encoded.withUnsafeBytes { encoded in
+            let verdict = encoded.withUnsafeBytes { encoded in
                 command.body.withUnsafeBytes { body in
-                    guard
-                        let verdict = try? machine.evaluate(encoded, of: command.kind, body, adding: command.writeSet)
-                    else { preconditionFailure("requirements that a hook made are malformed") }
-                    return verdict.unmet
+                    (command.writeSet?.encoded ?? []).withUnsafeBytes {
+                        try? machine.evaluate(encoded, of: command.kind, body, adding: $0)
+                    }
                 }
             }
+            guard let verdict else { preconditionFailure("requirements that a hook made are malformed") }
+            return verdict.unmet
         }
     }
 
