@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from harness import ROOT, Server, compare, eventually, failure, moonctl_binary, put_op, run
+from harness import ROOT, Server, compare, delete_op, eventually, failure, moonctl_binary, put_op, run
 from plugin_files import Plugins
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.release_speed, pytest.mark.timeout(180)]
@@ -62,14 +62,15 @@ def call_all(client, method, requests):
             call.result()
 
 
-@pytest.mark.parametrize("bindings", [VALIDATION, AUTH], ids=["key-validation", "auth"])
-def test_a_put_does_not_pay_for_the_other_keys_of_its_lease(start, bindings):
+@pytest.mark.parametrize("bindings, prefixes", [(VALIDATION, b"a"), (AUTH, b"a"), (AUTH, b"ac")],
+                         ids=["key-validation", "auth", "auth in two prefixes"])
+def test_a_put_does_not_pay_for_the_other_keys_of_its_lease(start, bindings, prefixes):
     member = start(bindings)
     client = as_user(member, "ann") if bindings == AUTH else member.client()
 
     def cost(keys):
         lease = client.grant(600).ID
-        puts = [{"key": b"/a/%d/%d" % (keys, number), "lease": lease} for number in range(keys)]
+        puts = [{"key": b"/%c/%d/%d" % (prefixes[number % len(prefixes)], keys, number), "lease": lease} for number in range(keys)]
         call_all(client, "KV.Put", puts)
         return cpu_seconds(member, lambda: call_all(client, "KV.Put", (puts * 100)[:1000]))
 
@@ -118,6 +119,34 @@ def test_an_indexed_transaction_is_linear_in_its_operations(start):
 
     assert cost(800) < 3 * cost(40)
     assert client.prefix(b"/by/1/", count_only=True).count > 3200
+
+
+def test_deletes_of_many_indexed_ranges_are_linear(start):
+    member = start(INDEX, "--max-txn-ops", "2000")
+    client = member.client()
+    eventually(lambda: client.put(b"/a/first", b'{"f": 1}') and client.prefix(b"/by/").count)
+    deletes = [delete_op(b"/a/%d/" % number, b"/a/%d0" % number) for number in range(10_000, 13_200)]
+
+    def cost(size):
+        return cpu_seconds(member, lambda: [client.txn([], deletes[first:first + size]) for first in range(0, len(deletes), size)])
+
+    assert cost(1600) < 3 * cost(40)
+    client.put(b"/a/10007/x", b'{"f": 2}')
+    client.txn([], deletes[:10] + [delete_op(b"/a/1000", b"/a/1001")])
+    assert [pair.key for pair in client.prefix(b"/by/").kvs] == [b"/by/1/first"]
+
+
+def test_a_quota_is_linear_in_the_operations_of_a_transaction(start):
+    member = start(bound("quota", 'config.rules = [{ prefix = "/a/", keys = 4000 }]\nbudget = { time = "1s", instructions = 20000000 }'),
+                   "--max-txn-ops", "4000")
+    client = member.client()
+    puts = [put_op(b"/a/%d" % number, b"some value") for number in range(4000)]
+
+    def cost(size):
+        return cpu_seconds(member, lambda: [client.txn([], puts[first:first + size]) for first in range(0, len(puts), size)])
+
+    assert cost(4000) < 3 * cost(100)
+    assert "at most 4000 keys" in failure(client.put, b"/a/more")[1]
 
 
 def test_a_rule_that_counts_is_linear_in_the_leased_puts_of_a_transaction(start, tmp_path):

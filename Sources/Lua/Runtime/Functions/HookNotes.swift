@@ -14,6 +14,8 @@ package struct HookNotes {
     /// From `req:set_class`.
     var requestClass: RequestClass?
     var preconditions: [HookPrecondition] = []
+    /// The texts of these as the hook has passed them, and without the values of the request.
+    var requirementTexts: [String: String] = [:]
     /// The writes that the hook has added.
     var added: [PluginOp] = []
     var addedIndex = WriteIndex()
@@ -71,6 +73,7 @@ package struct HookNotes {
         if !warnings.isEmpty { warnings.removeAll() }
         if !annotations.isEmpty { annotations.removeAll() }
         if !preconditions.isEmpty { preconditions.removeAll() }
+        if !requirementTexts.isEmpty { requirementTexts.removeAll() }
         if !added.isEmpty { added.removeAll() }
         if requestClass != nil { requestClass = nil }
         if refusal != nil { refusal = nil }

@@ -55,8 +55,9 @@ extension HookScope {
         guard findSecrets(in: &found) else { return Array("<value>".utf8) }
         // Messages name keys, and the value of an index entry is such a key.
         lazy var keys = Set(request.ops.map { HashedKey(bytes: $0.key) })
-        for op in request.ops where op.value.count >= Self.shortestValue && found.has(op.value) {
-            if !keys.contains(HashedKey(bytes: op.value)) { found.find(op.value) }
+        for i in request.ops.indices where request.ops[i].value.count >= Self.shortestValue {
+            let value = request.ops[i].value
+            if found.has(value), !keys.contains(HashedKey(bytes: value)) { found.find(value) }
         }
         for i in eventValues.indices where eventValues[i].count >= Self.shortestValue { found.find(eventValues[i]) }
         return found.replaced ?? text

@@ -38,7 +38,7 @@ enum PreconditionFunctions {
             switch pair.key.string {
             case "text":
                 guard let text = pair.value.string else { throw HostError("text must be a string") }
-                precondition.text = scope.withoutValues(text).cut(to: maxTextLength)
+                precondition.text = shown(text, scope)
             case "code":
                 let code = RPCCode.ofAdmissionHooks.first { $0.luaName == pair.value.string }
                 guard let code else { throw HostError("\(pair.value.described) is not a code that a hook may use") }
@@ -74,6 +74,16 @@ enum PreconditionFunctions {
             throw HostError("the requirements of a request have at most \(Precondition.maxBytes >> 10) KiB")
         }
         scope.notes.preconditions.append(precondition)
+    }
+
+    /// A text is compared with each value of the request, and a hook may repeat it for each operation.
+    private static func shown(_ text: String, _ scope: HookScope) -> String {
+        if let known = scope.notes.requirementTexts[text] { return known }
+        let shown = scope.withoutValues(text).cut(to: maxTextLength)
+        if scope.notes.requirementTexts.count < Precondition.maxCount, text.utf8.count <= maxTextLength {
+            scope.notes.requirementTexts[text] = shown
+        }
+        return shown
     }
 
     // MARK: - Conditions

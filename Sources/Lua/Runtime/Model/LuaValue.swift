@@ -2,7 +2,7 @@ import CMoonraftLua
 import MoonraftText
 
 /// A value that is passed between Swift and Lua. marshal.c describes its encoding.
-package indirect enum LuaValue: Sendable, Equatable {
+package enum LuaValue: Sendable, Equatable {
     case null
     case jsonNull
     case boolean(Bool)

@@ -8,6 +8,7 @@ final class OperationIndex {
     private var compares: [String: [PluginOp]]?
     /// Of the first operations, as far as the hook has come.
     private var byKey = WriteIndex()
+    private var byRange = (index: OverlapIndex(), count: 0)
 
     /// A path without its last part; nil if it has only one.
     static func parent(of path: String) -> String? {
@@ -26,13 +27,27 @@ final class OperationIndex {
 
     /// The writes to a key or a range among the first operations, also in branches that do not run.
     func writes(to key: [UInt8], _ rangeEnd: [UInt8], in ops: ArraySlice<PluginOp>) -> [PluginOp] {
-        if rangeEnd.isEmpty { byKey.update(ops) }
-        let found = rangeEnd.isEmpty ? byKey.positions(of: key).filter { $0 < ops.count } : Array(ops.indices)
+        let found = candidates(key, rangeEnd, in: ops).filter { $0 < ops.count }
         if found.isEmpty { return [] }
         let interval = KeyInterval(key, rangeEnd)
         return found.filter { ops[$0].changesKeys && ops[$0].touches(interval) }.map { ops[$0] }
     }
 
+    private func candidates(_ key: [UInt8], _ rangeEnd: [UInt8], in ops: ArraySlice<PluginOp>) -> [Int] {
+        if rangeEnd.isEmpty {
+            byKey.update(ops)
+            return byKey.positions(of: key)
+        }
+        for position in ops.indices.dropFirst(byRange.count) where ops[position].changesKeys {
+            byRange.index.add(ops[position].interval, at: position)
+        }
+        byRange.count = max(byRange.count, ops.count)
+        return byRange.index.positions(in: KeyInterval(key, rangeEnd)).sorted()
+    }
+
     /// The operation may have another key now.
-    func noteEdit(at position: Int) { if position < byKey.count { byKey = WriteIndex() } }
+    func noteEdit(at position: Int) {
+        if position < byKey.count { byKey = WriteIndex() }
+        if position < byRange.count { byRange = (OverlapIndex(), 0) }
+    }
 }

@@ -13,7 +13,7 @@ final class RequestWrites {
     private var ops: [PluginOp]
     /// The positions of the writes of single keys, in the order of their keys, and those of the deletes of ranges.
     private let singles: [Int]
-    private let ranges: [Int]
+    private var ranges = OverlapIndex()
     /// A rule may ask the same for each key of a large delete.
     var totals: [Question: LiveTotal] = [:]
 
@@ -21,14 +21,16 @@ final class RequestWrites {
         self.ops = ops
         let writes = ops.indices.filter { ops[$0].changesKeys }
         singles = writes.filter { ops[$0].rangeEnd.isEmpty }.sorted { ops[$0].key.precedes(ops[$1].key) }
-        ranges = writes.filter { !ops[$0].rangeEnd.isEmpty }
+        for position in writes where !ops[position].rangeEnd.isEmpty {
+            ranges.add(ops[position].interval, at: position)
+        }
     }
 
     /// Those that touch an interval, in the order of the request. They include the branches that do not run.
     func writes(in interval: KeyInterval) -> [PluginOp] {
         let start = singles.partitionPoint { ops[$0].key.precedes(interval.from) }
         let inside = singles[start...].prefix { interval.contains(ops[$0].key) }
-        return (inside + ranges.filter { ops[$0].touches(interval) }).sorted().map { ops[$0] }
+        return (inside + ranges.positions(in: interval).filter { ops[$0].touches(interval) }).sorted().map { ops[$0] }
     }
 
     /// Call it when a rule has edited the value of a put.
