@@ -9,7 +9,7 @@ import Testing
         local function sorted(t) local keys = {} for key in pairs(t) do keys[#keys + 1] = key end table.sort(keys) return keys end
         local function outcome(use, t)
           local results = { pcall(use, t) }
-          return json.encode{ results[1], results[2], results[3], t }
+          return json.encode{ ok = results[1], first = results[2], second = results[3], after = t }
         end
 
         """#

@@ -7,8 +7,13 @@ func luaHarnesses() throws -> [Harness] {
     let functions = SandboxProbe(
         #"""
         local shape = json.shape({ a = "array?", b = "object", ["b.c"] = "integer" }, true)
+        local function check_lazy(lazy, built)
+          if type(built) ~= "table" then return assert(lazy == built, "json.decode and json.get build different values") end
+          for key, item in pairs(built) do check_lazy(lazy[key], item) end
+        end
         local function probe(text, other)
           local value, problem = json.decode(text)
+          if not problem then check_lazy(value, json.get(text, {})) end
           local ok, encoded = pcall(json.encode, value)
           if not problem and ok then assert(select(2, json.decode(encoded)) == nil, "json.encode wrote no JSON") end
           shape(text)

@@ -186,7 +186,7 @@ function hook.skip(name) end
 ---@param name "authz"|"admit_validate"
 function hook.pure(name) end
 
----Lets `authz` judge the keys of a lease as one range that covers them, which takes the same time for any number of keys. If the hook rejects the range, it runs again with the keys themselves, so it should neither log nor count its rejections.
+---Lets `authz` judge the keys of a lease as a few ranges that cover them, which takes the same time for any number of keys. If the hook rejects these, it runs again with the keys themselves, so it should neither log nor count its rejections.
 ---
 ---May be called in init.
 function hook.lease_ranges() end

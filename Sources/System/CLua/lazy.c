@@ -173,6 +173,8 @@ static int lazy_index(lua_State *L) {
 }
 
 static int lazy_assign(lua_State *L) {
+    // The error of lua_rawset would not name the line of the script.
+    if (lua_isnil(L, 2)) return luaL_error(L, "table index is nil");
     lazy_complete(L, 1);
     lua_rawset(L, 1);
     return 0;
