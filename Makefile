@@ -34,7 +34,7 @@ build:
 # With PROGRAMS=bin, it builds nothing and installs the programs of that directory, which suits sudo.
 PREFIX ?= /usr/local
 install: $(if $(PROGRAMS),,build)
-	scripts/install.sh "$(or $(PROGRAMS),bin)" "$(DESTDIR)$(PREFIX)"
+	scripts/install.sh "$(or $(PROGRAMS),bin)" "$(PREFIX)" "$(DESTDIR)"
 
 # A Debian package, an archive and their symbols, in dist/ (docs/getting-started/installation.md).
 package:

@@ -79,3 +79,26 @@ def test_nothing_is_installed_if_a_program_is_missing(stand_ins, tmp_path):
     (stand_ins / "moonctl").unlink()
     done = install(stand_ins, "PREFIX=%s/prefix" % tmp_path, check=False)
     assert done.returncode and "moonctl; run make build" in done.stderr and not (tmp_path / "prefix").exists()
+
+
+@pytest.mark.parametrize("variables, prefix", [
+    (["PREFIX=~"], ""),
+    (["PREFIX=~/.local"], ".local"),
+    (["DESTDIR=~/stage", "PREFIX=usr"], "stage/usr"),
+    (["DESTDIR=~/stage", "PREFIX=~/.local"], "stage/{home}/.local"),
+])
+def test_a_tilde_that_the_shell_has_not_expanded_is_the_home_directory(stand_ins, tmp_path, variables, prefix):
+    install(stand_ins, "HOME=%s" % tmp_path, *variables)
+    assert (tmp_path / prefix.format(home=tmp_path) / "bin/moonraft").is_file()
+
+
+def test_a_link_to_the_plugins_of_the_checkout_does_not_get_them_deleted(stand_ins, tmp_path):
+    checkout = tmp_path / "checkout"
+    shutil.copytree(ROOT / "plugins", checkout / "plugins")
+    (checkout / "scripts").mkdir()
+    script = shutil.copy(ROOT / "scripts/install.sh", checkout / "scripts")
+    (tmp_path / "share/moonraft").mkdir(parents=True)
+    (tmp_path / "share/moonraft/plugins").symlink_to(checkout / "plugins")
+    done = run([script, stand_ins, tmp_path], check=False)
+    assert done.returncode and "remove that link" in done.stderr
+    assert files(checkout / "plugins") == files(ROOT / "plugins")
