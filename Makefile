@@ -97,22 +97,22 @@ test-candidate:
 # The parity tests against etcd 3.5.1, then against the newest etcd that Debian has.
 test-parity:
 	scripts/install-deps.sh --test
-	E2E_TARGET=etcd ETCD_BIN= Tests/e2e/run.sh -n 2 $(ARGS)
-	etcd=$$(scripts/debian-etcd.sh) && E2E_TARGET=etcd ETCD_BIN="$$etcd" Tests/e2e/run.sh -n 2 $(ARGS)
+	E2E_TARGET=etcd ETCD_BIN= Tests/EndToEnd/run.sh -n 2 $(ARGS)
+	etcd=$$(scripts/debian-etcd.sh) && E2E_TARGET=etcd ETCD_BIN="$$etcd" Tests/EndToEnd/run.sh -n 2 $(ARGS)
 
 # etcd's own Go client and its own end-to-end tests, from Debian's packages.
 test-clients: build
-	Tests/clients/run.sh $(ARGS)
-	Tests/clients/etcd_suite.py
+	Tests/Long/clients/run.sh $(ARGS)
+	Tests/Long/clients/etcd_suite.py
 
-# Real programs against three members. A full run writes its result into the documents (Tests/programs/README.md).
+# Real programs against three members. A full run writes its result into the documents (Tests/Long/programs/README.md).
 test-programs: build
-	Tests/programs/run.sh $(ARGS)
+	Tests/Long/programs/run.sh $(ARGS)
 
-# kubeadm, a migration and the Helm chart, with real kubelets. Needs root (Tests/kubernetes/README.md).
+# kubeadm, a migration and the Helm chart, with real kubelets. Needs root (Tests/Long/kubernetes/README.md).
 test-kubernetes:
 	scripts/install-deps.sh
-	Tests/kubernetes/run.sh $(ARGS)
+	Tests/Long/kubernetes/run.sh $(ARGS)
 
 # Kills, freezes and cuts off real members under load for SECONDS; SEED repeats a run.
 torture: build
@@ -129,12 +129,12 @@ failover: build
 	scripts/install-deps.sh --test
 	scripts/torture.sh failover $(if $(TRIALS),--trials $(TRIALS)) $(ARGS)
 
-# The same faults against etcd and Moonraft (Tests/torture/README.md): make availability [ARGS="leader_killed"]
+# The same faults against etcd and Moonraft (Tests/Long/torture/README.md): make availability [ARGS="leader_killed"]
 availability: build
 	scripts/install-deps.sh --test
 	set -f; scripts/torture.sh availability $(ARGS)
 
-# Each fuzzer for SECONDS (Tests/fuzz/README.md): make fuzz [SECONDS=600] [TARGETS="http lua"]
+# Each fuzzer for SECONDS (Tests/Long/fuzz/README.md): make fuzz [SECONDS=600] [TARGETS="http lua"]
 fuzz:
 	scripts/install-deps.sh
 	scripts/fuzz.sh $(or $(SECONDS),600) $(TARGETS)
@@ -160,7 +160,7 @@ screenshots: build
 	scripts/install-deps.sh --test
 	$$(scripts/venv.sh) scripts/screenshots.py
 
-# The simulator (Tests/simulation.md): bin/moonraft-sim --seed N [--trace].
+# The simulator (Tests/Simulator/README.md): bin/moonraft-sim --seed N [--trace].
 sim:
 	scripts/install-deps.sh
 	scripts/build.sh moonraft-sim
@@ -169,7 +169,7 @@ sim:
 sim-long: sim
 	SEEDS=$(SEEDS) FROM=$(FROM) scripts/sim-long.sh
 
-# Whether the simulator finds the bugs that are planted for it (Tests/planted-bugs.md): make sim-mutations [BUGS="name name"]
+# Whether the simulator finds the bugs that are planted for it (Tests/Simulator/planted-bugs.md): make sim-mutations [BUGS="name name"]
 sim-mutations:
 	scripts/planted-bugs.py $(BUGS)
 

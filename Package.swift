@@ -378,18 +378,18 @@ let package = Package(
                 "MoonraftBase", "MoonraftDisk", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftRaftCore",
                 "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage", deque, heap,
             ],
-            path: "Tests/Simulation"),
+            path: "Tests/Simulator/Simulation"),
         .executableTarget(
             name: "moonraft-sim",
             dependencies: ["MoonraftBase", "MoonraftSimulation", argumentParser],
-            path: "Tests/moonraft-sim"),
-        .executableTarget(name: "moonraft-bare", dependencies: ["MoonraftMember"], path: "Tests/moonraft-bare"),
+            path: "Tests/Simulator/moonraft-sim"),
+        .executableTarget(name: "moonraft-bare", dependencies: ["MoonraftMember"], path: "Tests/Support/moonraft-bare"),
         .target(
             name: "MoonraftBlockingClient",
             dependencies: ["MoonraftBase", "MoonraftRPC", "MoonraftText", deque, nio, nioHTTP2, nioLocks, nioPosix],
-            path: "Tests/BlockingClient"),
-        .systemLibrary(name: "CMoonraftPlainLua", path: "Tests/CPlainLua"),
-        .systemLibrary(name: "CMoonraftSpawn", path: "Tests/CSpawn"),
+            path: "Tests/Support/BlockingClient"),
+        .systemLibrary(name: "CMoonraftPlainLua", path: "Tests/Support/CPlainLua"),
+        .systemLibrary(name: "CMoonraftSpawn", path: "Tests/Support/CSpawn"),
         .target(
             name: "MoonraftModuleFixture",
             dependencies: [
@@ -398,9 +398,9 @@ let package = Package(
                 "MoonraftPluginRuntime", "MoonraftProviders", "MoonraftRPC", "MoonraftRemoteSinks", "MoonraftReplica",
                 "MoonraftReplicatedSettings", "MoonraftSettings", "MoonraftSignOn", "MoonraftStateMachine",
                 "MoonraftTracing", logging, nio,
-            ], path: "Tests/ModuleFixture"),
-        .target(name: "MoonraftShell", dependencies: ["CMoonraftSpawn"], path: "Tests/Shell"),
-        .target(name: "MoonraftTestScale", path: "Tests/Scale"),
+            ], path: "Tests/Support/ModuleFixture"),
+        .target(name: "MoonraftShell", dependencies: ["CMoonraftSpawn"], path: "Tests/Support/Shell"),
+        .target(name: "MoonraftTestScale", path: "Tests/Support/Scale"),
         .testTarget(
             name: "MoonraftAPITests",
             dependencies: [
@@ -410,7 +410,7 @@ let package = Package(
                 "MoonraftPluginHost", "MoonraftPluginRuntime", "MoonraftPluginTools", "MoonraftRPC",
                 "MoonraftRemoteSinks", "MoonraftReplica", "MoonraftSettings", "MoonraftSignOn", "MoonraftStateMachine",
                 "MoonraftTOML", "MoonraftThreads", "MoonraftWire", logging, nio, nioEmbedded, nioLocks, protobuf,
-            ], path: "Tests/APITests"),
+            ], path: "Tests/Unit/EtcdAPI/API"),
         .testTarget(
             name: "MoonraftBackupTests",
             dependencies: [
@@ -418,15 +418,16 @@ let package = Package(
                 "MoonraftDisk", "MoonraftKVCodec", "MoonraftMigration", "MoonraftNode", "MoonraftRaftCore",
                 "MoonraftReplica", "MoonraftSnapshots", "MoonraftStateMachine", "MoonraftStorage", "MoonraftTestScale",
                 "MoonraftText", "MoonraftThreads", "MoonraftWire",
-            ], path: "Tests/BackupTests"),
+            ], path: "Tests/Unit/Modules/Archive"),
         .testTarget(
-            name: "MoonraftBoltTests", dependencies: ["MoonraftBolt", "MoonraftDisk"], path: "Tests/BoltTests"),
+            name: "MoonraftBoltTests", dependencies: ["MoonraftBolt", "MoonraftDisk"], path: "Tests/Unit/Core/Bolt"),
         .testTarget(
             name: "MoonraftCryptographyTests",
             dependencies: ["MoonraftCryptography", "MoonraftText"],
-            path: "Tests/CryptographyTests"),
+            path: "Tests/Unit/Support/Cryptography"),
         .testTarget(
-            name: "MoonraftDNSTests", dependencies: ["MoonraftDNS", nio, nioLocks, nioPosix], path: "Tests/DNSTests"),
+            name: "MoonraftDNSTests", dependencies: ["MoonraftDNS", nio, nioLocks, nioPosix],
+            path: "Tests/Unit/Support/DNS"),
         .testTarget(
             name: "MoonraftDoctorTests",
             dependencies: [
@@ -434,28 +435,30 @@ let package = Package(
                 "MoonraftMetrics", "MoonraftMigration", "MoonraftModuleKit", "MoonraftProviders", "MoonraftRPC",
                 "MoonraftRemoteSinks",
                 "MoonraftReplica", "MoonraftSettings", "MoonraftTracing", "MoonraftWire", logging,
-            ], path: "Tests/DoctorTests"),
+            ], path: "Tests/Unit/Modules/Doctor"),
         .testTarget(
             name: "MoonraftTracingTests", dependencies: ["MoonraftSettings", "MoonraftTracing"],
-            path: "Tests/TracingTests"),
-        .testTarget(name: "MoonraftBaseTests", dependencies: ["MoonraftBase"], path: "Tests/BaseTests"),
-        .testTarget(name: "MoonraftKVCodecTests", dependencies: ["MoonraftKVCodec"], path: "Tests/KVCodecTests"),
+            path: "Tests/Unit/Modules/Tracing"),
+        .testTarget(name: "MoonraftBaseTests", dependencies: ["MoonraftBase"], path: "Tests/Unit/Support/Base"),
+        .testTarget(name: "MoonraftKVCodecTests", dependencies: ["MoonraftKVCodec"], path: "Tests/Unit/Core/KVCodec"),
         .testTarget(
             name: "MoonraftLibraryTests",
             dependencies: [
                 "Moonraft", "MoonraftTesting", "MoonraftWire", inMemoryTracing, logging, metrics, metricsTestKit, nio,
                 nioPosix, serviceLifecycle, subprocess, tracing,
             ],
-            path: "Tests/LibraryTests",
+            path: "Tests/Unit/Client/Moonraft",
             exclude: ["testdata"]),
         .testTarget(
-            name: "MoonraftLoggingTests", dependencies: ["MoonraftLogging", logging], path: "Tests/LoggingTests"),
+            name: "MoonraftLoggingTests", dependencies: ["MoonraftLogging", logging], path: "Tests/Unit/Support/Logging"
+        ),
         .testTarget(
             name: "MoonraftMVCCTests",
             dependencies: ["MoonraftKVCodec", "MoonraftMVCC", "MoonraftTestScale"],
-            path: "Tests/MVCCTests",
+            path: "Tests/Unit/Core/MVCC",
             exclude: ["testdata"]),
-        .testTarget(name: "MoonraftMetricsTests", dependencies: ["MoonraftMetrics"], path: "Tests/MetricsTests"),
+        .testTarget(
+            name: "MoonraftMetricsTests", dependencies: ["MoonraftMetrics"], path: "Tests/Unit/Support/Metrics"),
         .testTarget(
             name: "MoonctlTests",
             dependencies: [
@@ -463,14 +466,14 @@ let package = Package(
                 "MoonraftGoText", "MoonraftKVCodec", "MoonraftRPC", "MoonraftShell", "MoonraftStateMachine",
                 "MoonraftTOML", "MoonraftText", "MoonraftWire", "moonctl", argumentParser, nioPosix, protobuf,
             ],
-            path: "Tests/MoonctlTests"),
+            path: "Tests/Unit/Programs/moonctl"),
         .testTarget(
             name: "MoonraftNodeTests",
             dependencies: [
                 "CMoonraftSupport", "MoonraftArchive", "MoonraftBase", "MoonraftDNS", "MoonraftDisk", "MoonraftKVCodec",
                 "MoonraftMVCC", "MoonraftNode", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSnapshots",
                 "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", "MoonraftThreads",
-            ], path: "Tests/NodeTests"),
+            ], path: "Tests/Unit/Core/Node"),
         .testTarget(
             name: "MoonraftPeeringTests",
             dependencies: [
@@ -478,7 +481,7 @@ let package = Package(
                 "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine", "MoonraftTLS", "MoonraftTestScale", nio,
                 nioLocks, nioPosix,
             ],
-            path: "Tests/PeeringTests"),
+            path: "Tests/Unit/Core/Peering"),
         .testTarget(
             name: "MoonraftPluginRuntimeTests",
             dependencies: [
@@ -487,26 +490,27 @@ let package = Package(
                 "MoonraftMVCC", "MoonraftMigration", "MoonraftModuleFixture", "MoonraftPluginRuntime",
                 "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftProviders", "MoonraftRPC", "MoonraftRemoteSinks",
                 "MoonraftSignOn", "MoonraftStateMachine", "MoonraftTOML", "MoonraftText",
-            ], path: "Tests/PluginRuntimeTests"),
+            ], path: "Tests/Unit/Lua/Runtime"),
         .testTarget(
             name: "MoonraftRemoteSinksTests",
             dependencies: [
                 "MoonraftBase", "MoonraftCryptography", "MoonraftDNS", "MoonraftHTTPClient", "MoonraftLogging",
                 "MoonraftPluginSinks", "MoonraftRemoteSinks", "MoonraftText", "MoonraftThreads", nio, nioHTTP1,
                 nioPosix,
-            ], path: "Tests/RemoteSinksTests"),
-        .testTarget(name: "MoonraftProgressTests", dependencies: ["MoonraftProgress"], path: "Tests/ProgressTests"),
+            ], path: "Tests/Unit/Modules/RemoteSinks"),
+        .testTarget(
+            name: "MoonraftProgressTests", dependencies: ["MoonraftProgress"], path: "Tests/Unit/Support/Progress"),
         .testTarget(
             name: "MoonraftRPCTests",
             dependencies: [
                 "CMoonraftNGHTTP2", "CMoonraftZlib", "MoonraftBase", "MoonraftBlockingClient",
                 "MoonraftGzip", "MoonraftRPC", "MoonraftTestScale", nio, nioEmbedded, nioHTTP1, nioLocks, nioPosix,
             ],
-            path: "Tests/RPCTests"),
+            path: "Tests/Unit/EtcdAPI/RPC"),
         .testTarget(
             name: "MoonraftRaftCoreTests",
             dependencies: ["MoonraftBase", "MoonraftRaftCore", "MoonraftTestScale"],
-            path: "Tests/RaftCoreTests",
+            path: "Tests/Unit/Core/RaftCore",
             exclude: ["testdata"]),
         .testTarget(
             name: "MoonraftReplicaTests",
@@ -514,45 +518,46 @@ let package = Package(
                 "MoonraftBase", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftRaftCore", "MoonraftReplica",
                 "MoonraftSimulation", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText",
             ],
-            path: "Tests/ReplicaTests"),
+            path: "Tests/Unit/Core/Replica"),
         .testTarget(
             name: "MoonraftSettingsTests",
             dependencies: [
                 "MoonraftArchive", "MoonraftBase", "MoonraftDNS", "MoonraftLogging", "MoonraftModuleFixture",
                 "MoonraftReplicatedSettings", "MoonraftSettings", "MoonraftStateMachine", "MoonraftTOML",
                 "MoonraftText", logging,
-            ], path: "Tests/SettingsTests"),
+            ], path: "Tests/Unit/Server/Settings"),
         .testTarget(
             name: "MoonraftSimulationTests",
             dependencies: [
                 "MoonraftBase", "MoonraftDisk", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSimulation",
                 "MoonraftStateMachine", "MoonraftTestScale",
             ],
-            path: "Tests/SimulationTests"),
+            path: "Tests/Simulator/SimulationTests"),
         .testTarget(
             name: "MoonraftStateMachineTests",
             dependencies: [
                 "MoonraftBase", "MoonraftFormats", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftStateMachine",
                 "MoonraftTestScale", "MoonraftUpgrade", "MoonraftWire",
             ],
-            path: "Tests/StateMachineTests"),
+            path: "Tests/Unit/Core/StateMachine"),
         .testTarget(
             name: "MoonraftStorageTests",
             dependencies: [
                 "CMoonraftLMDB", "CMoonraftSupport", "MoonraftBase", "MoonraftDisk", "MoonraftKVCodec",
                 "MoonraftStorage", "MoonraftTestScale",
             ],
-            path: "Tests/StorageTests"),
+            path: "Tests/Unit/Core/Storage"),
         .testTarget(
             name: "MoonraftTLSTests",
             dependencies: [
                 "MoonraftBlockingClient", "MoonraftRPC", "MoonraftShell", "MoonraftTLS", nio, nioLocks, nioPosix,
             ],
-            path: "Tests/TLSTests"),
-        .testTarget(name: "MoonraftTextTests", dependencies: ["MoonraftText"], path: "Tests/TextTests"),
+            path: "Tests/Unit/Support/TLS"),
+        .testTarget(name: "MoonraftTextTests", dependencies: ["MoonraftText"], path: "Tests/Unit/Support/Text"),
         .testTarget(
-            name: "MoonraftThreadsTests", dependencies: ["MoonraftThreads"], path: "Tests/ThreadsTests"),
-        .testTarget(name: "MoonraftWireTests", dependencies: ["MoonraftWire", protobuf], path: "Tests/WireTests"),
+            name: "MoonraftThreadsTests", dependencies: ["MoonraftThreads"], path: "Tests/Unit/Support/Threads"),
+        .testTarget(
+            name: "MoonraftWireTests", dependencies: ["MoonraftWire", protobuf], path: "Tests/Unit/Support/Wire"),
     ] + modules.joined()
 )
 
@@ -661,7 +666,7 @@ var grpcTransport: Target.Dependency {
             "MoonraftStateMachine", "MoonraftStorage", "MoonraftTLS", "MoonraftTOML", "MoonraftText", "MoonraftTracing",
             "MoonraftWire", "moonctl", logging, nio, nioEmbedded, nioPosix,
         ],
-        path: "Tests/fuzz", exclude: ["README.md", "extremes.dict"],
+        path: "Tests/Long/fuzz", exclude: ["README.md", "extremes.dict"],
         linkerSettings: [
             .unsafeFlags(["-sanitize=fuzzer,address", "-use-ld=lld", "-Xlinker", "--wrap=moonraft_crc32c"])
         ])

@@ -17,7 +17,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 sys.dont_write_bytecode = True
-sys.path[:1] = [str(ROOT / "Tests/e2e/support"), str(ROOT / "Tests/torture")]
+sys.path[:1] = [str(ROOT / "Tests/EndToEnd/support"), str(ROOT / "Tests/Long/torture")]
 
 from accounts import bearing, password
 from browser import Browser

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from calls import Connection, framed
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "Tests/e2e/support"))
+sys.path.append(str(Path(__file__).resolve().parents[1] / "Tests/EndToEnd/support"))
 from member_process import MemberProcess, refuse_debug_build  # noqa: E402
 
 START_SECONDS = 120

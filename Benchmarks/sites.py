@@ -4,7 +4,7 @@
     $(scripts/venv.sh) Benchmarks/sites.py PATH/etcd bin/moonraft --groups failover
 
 A server is a command that takes etcd's flags. The floor is what the delays alone cost, without trusting clocks. Times are
-in milliseconds. The members, their slow links and their slow disks are those of Tests/torture.
+in milliseconds. The members, their slow links and their slow disks are those of Tests/Long/torture.
 """
 
 import argparse
@@ -22,7 +22,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 TESTS = Path(__file__).resolve().parents[1] / "Tests"
-sys.path += [str(TESTS / "torture"), str(TESTS / "e2e/support")]
+sys.path += [str(TESTS / "Long/torture"), str(TESTS / "EndToEnd/support")]
 
 from compare import number, row  # noqa: E402
 from member_process import refuse_debug_build  # noqa: E402

@@ -210,7 +210,7 @@ def faults():
                 yield path, number, fault
     for path in sorted((ROOT / "Tests").rglob("*.py")):
         for match in re.finditer(r"^(from|import) test_", path.read_text(), re.M):
-            yield path, line_of(match), "move what tests share to Tests/e2e/support"
+            yield path, line_of(match), "move what tests share to Tests/EndToEnd/support"
 
 
 found = list(faults())

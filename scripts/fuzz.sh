@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the fuzzers and runs them, one for each core at a time (Tests/fuzz/README.md).
+# Builds the fuzzers and runs them, one for each core at a time (Tests/Long/fuzz/README.md).
 #
 #     scripts/fuzz.sh [--skip-build] [SECONDS [FUZZER...]]
 set -euo pipefail
@@ -38,7 +38,7 @@ fuzz() {
     mkdir -p ".build-fuzz/corpus/$name" .build-fuzz/finds
     # The limit is CPU time, so a busy machine does not shorten the run. libFuzzer ends in good order at SIGUSR1.
     if { time run_for_cpu_time .build-fuzz/moonraft-fuzz "$name" ".build-fuzz/corpus/$name/" -timeout=30 \
-        -dict=Tests/fuzz/extremes.dict -print_funcs=0 -artifact_prefix=".build-fuzz/finds/$name-"; } > "$log" 2>&1; then
+        -dict=Tests/Long/fuzz/extremes.dict -print_funcs=0 -artifact_prefix=".build-fuzz/finds/$name-"; } > "$log" 2>&1; then
         echo "$name: nothing found; $(awk '$3 == "cov:" { found = substr($1, 2) " inputs, " $4 " edges" } END { print found }' "$log"), $(tail -1 "$log")"
     else
         echo "$name: FAILED, see $log"

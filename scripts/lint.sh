@@ -24,7 +24,7 @@ forbid "Foundation's Process can crash; use swift-subprocess, or Shell in a sync
 forbid "targets share by package access" '^ *public ' Sources ':!Sources/Client'
 forbid "spaces at the end of a line" '[[:blank:]]+$' '*.swift' '*.lua' '*.py' '*.sh' '*.md' '*.toml' Makefile
 
-for script in scripts/*.sh .ci/run Tests/e2e/*.sh Tests/kubernetes/*.sh Tests/programs/*.sh; do
+for script in scripts/*.sh .ci/run Tests/EndToEnd/*.sh Tests/Long/kubernetes/*.sh Tests/Long/programs/*.sh; do
     if [ -e "$script" ]; then bash -n "$script" || status=1; fi
 done
 

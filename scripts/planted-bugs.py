@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Checks that the simulator finds the bugs of Tests/planted-bugs.md.
+"""Checks that the simulator finds the bugs of Tests/Simulator/planted-bugs.md.
 
 It copies the sources to .build-sim-mutations/tree, plants all bugs there, and builds the simulator from this copy. Then
 it runs the simulator once for each bug, two at a time. A run has found its bug if it ends with the expected failure.
@@ -47,10 +47,10 @@ def read_bugs():
     Also all edits as (bug, file, lines to find, lines to put there).
     """
     seeds, edits = {}, []
-    for name, text in BUG.findall((ROOT / "Tests/planted-bugs.md").read_text()):
+    for name, text in BUG.findall((ROOT / "Tests/Simulator/planted-bugs.md").read_text()):
         number, expected = SEEDS.search(text), EXPECTED.search(text)
         if not expected:
-            sys.exit("Tests/planted-bugs.md: %s must name its expected failure" % name)
+            sys.exit("Tests/Simulator/planted-bugs.md: %s must name its expected failure" % name)
         tried = (int(number[1]), bool(number[2])) if number else (USUAL_SEEDS, False)
         seeds[name] = (*tried, expected[1])
         for path, lines in EDIT.findall(text):
@@ -74,7 +74,7 @@ def plant(edits):
         texts[path] = text.replace("\n" + old, "\n" + new, 1)[1:]
         cases["/".join(path.split("/")[:3])].add(name)
     if misfits:
-        sys.exit("Tests/planted-bugs.md no longer fits the code.\n" + "\n".join(misfits))
+        sys.exit("Tests/Simulator/planted-bugs.md no longer fits the code.\n" + "\n".join(misfits))
     for module, names in cases.items():
         texts[module + "/PlantedBug.swift"] = SWITCH % (", ".join(sorted(names)), VARIABLE)
     return texts

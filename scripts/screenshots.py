@@ -17,7 +17,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 sys.dont_write_bytecode = True
-sys.path[:0] = [str(ROOT / "Tests/e2e/support"), str(ROOT / "Tests/torture")]
+sys.path[:0] = [str(ROOT / "Tests/EndToEnd/support"), str(ROOT / "Tests/Long/torture")]
 
 from accounts import BOTH, add_user, password, sign_in, switch_on
 from browser import Browser

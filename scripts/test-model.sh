@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks the models in Tests/model with Spin: each must hold in all of its states, and each planted bug must violate the
+# Checks the models in Tests/Long/model with Spin: each must hold in all of its states, and each planted bug must violate the
 # property that the model names for it.
 #
 #   test-model.sh             all models and bugs
@@ -10,7 +10,7 @@ scripts/install-deps.sh spin gcc
 
 work="$(mktemp -d)"
 trap 'rm -rf "$work"' EXIT
-cp Tests/model/*.pml "$work"
+cp Tests/Long/model/*.pml "$work"
 cd "$work"
 
 # $1: the model, $2: the bug or 0, $3: the optimisation, which pays only for a whole search. All steps use shared

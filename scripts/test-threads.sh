@@ -11,8 +11,8 @@ rm -rf "$reports"
 mkdir "$reports"
 
 # Members are killed at random, so their exit codes say nothing. Each process writes its reports to a file.
-export TSAN_OPTIONS="log_path=$reports/report suppressions=$PWD/Tests/tsan-suppressions.txt"
-clang -shared -fPIC -O1 -o .build-tsan/tsan_mutex.so Tests/tsan_mutex.c
+export TSAN_OPTIONS="log_path=$reports/report suppressions=$PWD/Tests/Long/threads/tsan-suppressions.txt"
+clang -shared -fPIC -O1 -o .build-tsan/tsan_mutex.so Tests/Long/threads/tsan_mutex.c
 export LD_PRELOAD="$PWD/.build-tsan/tsan_mutex.so"
 status=0
 # This build is too slow for the skipped tests. The first waits five seconds for a response behind 5,000 requests. In the

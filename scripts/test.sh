@@ -75,7 +75,7 @@ simulate() {
 # would leave tests with deadlines too little CPU time on two cores.
 end_to_end() {
     E2E_STRICT=1 MOONRAFT_BIN="$PWD/$1/moonraft" MOONCTL_BIN="${MOONCTL_BIN:-$PWD/$1/moonctl}" \
-        scripts/watch-tests.py Tests/e2e/run.sh "${@:2}" -n "${E2E_WORKERS:-4}"
+        scripts/watch-tests.py Tests/EndToEnd/run.sh "${@:2}" -n "${E2E_WORKERS:-4}"
 }
 
 # Neither Debian nor conda-forge has Envoy, and only these tests need it.
@@ -85,7 +85,7 @@ slow_end_to_end() {
 
 # OLD_RELEASES can name a directory in which the old releases are built already.
 upgrades() {
-    "$(scripts/venv.sh)" Tests/e2e/upgrade/build_releases.py && E2E_WORKERS="${E2E_WORKERS:-2}" end_to_end bin upgrade -m long
+    "$(scripts/venv.sh)" Tests/EndToEnd/upgrade/build_releases.py && E2E_WORKERS="${E2E_WORKERS:-2}" end_to_end bin upgrade -m long
 }
 
 # The members of etcd 3.5.1 can diverge after kill -9 (etcd issue 13766), and the test would blame the library for that.
