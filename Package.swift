@@ -1,70 +1,245 @@
 // swift-tools-version: 6.2
+//
+// A target lists exactly the modules that it imports (scripts/check-targets.py). Our own targets are written without "Moonraft"
+// here: "Node" is MoonraftNode, and "CLua" is CMoonraftLua.
+
 import PackageDescription
 
 /// What the interface of modules imports. Each module may import these targets too.
 let kitDependencies: [Target.Dependency] = [
-    "MoonraftAPI", "MoonraftAdminWire", "MoonraftBase", "MoonraftFormats", "MoonraftMVCC", "MoonraftMetrics",
-    "MoonraftNode",
-    "MoonraftPeering", "MoonraftPluginHost", "MoonraftPluginRuntime", "MoonraftReplica", "MoonraftSettings",
-    "MoonraftStateMachine", "MoonraftTLS", "MoonraftThreads", "MoonraftWire", argumentParser, logging, nio, protobuf,
+    "API", "AdminWire", "Base", "Formats", "MVCC", "Metrics", "Node", "Peering", "PluginHost", "PluginRuntime",
+    "Replica", "Settings", "StateMachine", "TLS", "Threads", "Wire", argumentParser, logging, nio, protobuf,
 ]
 
 /// The features in Sources/Modules. Sources/Programs/moonraft/Main.swift puts them into the server.
 let modules = [
     module(
-        "Archive",
-        [
-            "CMoonraftCurl", "CMoonraftSupport", "CMoonraftZstd", "MoonraftBolt", "MoonraftCryptography",
-            "MoonraftDisk", "MoonraftKVCodec", "MoonraftMember", "MoonraftProgress", "MoonraftRaftCore",
-            "MoonraftSnapshots", "MoonraftStorage", "MoonraftTOML", "MoonraftText", "MoonraftUpgrade",
-        ], exclude: ["archive.proto"]),
+        "Archive", imports: "CCurl", "CSupport", "CZstd", "Bolt", "Cryptography", "Disk", "KVCodec", "Member",
+        "Progress", "RaftCore", "Snapshots", "Storage", "TOML", "Text", "Upgrade", exclude: ["archive.proto"]),
+    module("Migration", imports: "CSupport", "Bolt", "Disk", "KVCodec", "Progress", "RaftCore", "Snapshots", "Text"),
+    module("ManagedMembership", imports: "CSupport", "Disk", "Member", "RPC", "RaftCore", "TOML", "Text", nioPosix),
+    module("ReplicatedSettings", imports: "APIOptions", "RPC", "TOML", exclude: ["history.proto"]),
+    module("Console", imports: "AuditSearch", "RPC", "TOML", exclude: ["console.proto"], embedsFiles: true),
+    module("Inspection", imports: "AuditSearch", "AuditView", "KVCodec", "RPC", "Text", exclude: ["auditors.proto"]),
     module(
-        "Migration",
-        [
-            "CMoonraftSupport", "MoonraftBolt", "MoonraftDisk", "MoonraftKVCodec", "MoonraftProgress",
-            "MoonraftRaftCore", "MoonraftSnapshots", "MoonraftText",
-        ]),
-    module(
-        "ManagedMembership",
-        [
-            "CMoonraftSupport", "MoonraftDisk", "MoonraftMember", "MoonraftRPC", "MoonraftRaftCore", "MoonraftTOML",
-            "MoonraftText", nioPosix,
-        ]),
-    module("ReplicatedSettings", ["MoonraftAPIOptions", "MoonraftRPC", "MoonraftTOML"], exclude: ["history.proto"]),
-    module(
-        "Console", ["MoonraftAuditSearch", "MoonraftRPC", "MoonraftTOML"],
-        exclude: ["console.proto"],
-        embedsFiles: true),
-    module(
-        "Inspection",
-        ["MoonraftAuditSearch", "MoonraftAuditView", "MoonraftKVCodec", "MoonraftRPC", "MoonraftText"],
-        exclude: ["auditors.proto"]),
-    module(
-        "RemoteSinks",
-        [
-            "CMoonraftCurl", "CMoonraftSupport", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk", "MoonraftGzip",
-            "MoonraftHTTPClient", "MoonraftLogging", "MoonraftPluginSinks", "MoonraftProgress", "MoonraftText", deque,
-            nioPosix,
-        ], exclude: ["sinks.proto"]),
-    module(
-        "SignOn",
-        ["CMoonraftCurl", "MoonraftCryptography", "MoonraftHTTPClient", "MoonraftPluginSinks", "MoonraftText"]),
-    module(
-        "Providers",
-        ["CMoonraftCurl", "MoonraftHTTPClient", "MoonraftLogging", "MoonraftPluginSinks", "MoonraftProgress", deque]),
-    module(
-        "Doctor",
-        [
-            "MoonraftCryptography", "MoonraftDisk", "MoonraftKVCodec", "MoonraftProgress",
-            "MoonraftRPC", "MoonraftRaftCore", "MoonraftText", deque,
-        ]),
-    module(
-        "Tracing",
-        ["CMoonraftCurl", "CMoonraftSupport", "MoonraftProgress", "MoonraftRPC", "MoonraftTOML", "MoonraftText"],
-        exclude: ["otlp.proto"]),
+        "RemoteSinks", imports: "CCurl", "CSupport", "Cryptography", "DNS", "Disk", "Gzip", "HTTPClient", "Logging",
+        "PluginSinks", "Progress", "Text", deque, nioPosix, exclude: ["sinks.proto"]),
+    module("SignOn", imports: "CCurl", "Cryptography", "HTTPClient", "PluginSinks", "Text"),
+    module("Providers", imports: "CCurl", "HTTPClient", "Logging", "PluginSinks", "Progress", deque),
+    module("Doctor", imports: "Cryptography", "Disk", "KVCodec", "Progress", "RPC", "RaftCore", "Text", deque),
+    module("Tracing", imports: "CCurl", "CSupport", "Progress", "RPC", "TOML", "Text", exclude: ["otlp.proto"]),
 ]
 
-// A target lists exactly the modules that it imports (scripts/check-targets.py).
+let sources: [Target] = [
+    // System: C code and system libraries. These name no pkg-config files: SwiftPM would look for them in every build,
+    // and tell the users of the client library to install what only the server needs.
+    .target(
+        name: "CMoonraftBuild",
+        path: "Sources/System/CBuild",
+        // SwiftPM copies the bundled plugins beside the server, also in a package that depends on this one. For a Swift
+        // target, it would also generate code that imports all of Foundation and knows the path of the build.
+        resources: [.copy("../../../plugins")],
+        cSettings: Context.environment["MOONRAFT_COMMIT_HEADER"].map { [.define("COMMIT_HEADER", to: "\"\($0)\"")] }
+    ),
+    cLibrary("CCrypto", links: "crypto"),
+    cLibrary("CCurl", links: "curl", "expat"),
+    cLibrary("CLua", links: "lua5.4", "pcre2-8", "yaml", exclude: ["formats", "schema"]),
+    cLibrary("CSupport", links: "crypt", "resolv"),
+    cLibrary("CTLS", links: "ssl", "crypto"),
+    cLibrary("CTerminal"),
+    systemLibrary("Sources/System/CLMDB"),
+    systemLibrary("Sources/System/CLZ4"),
+    systemLibrary("Sources/System/CNGHTTP2"),
+    systemLibrary("Sources/System/CYAML"),
+    systemLibrary("Sources/System/CZlib"),
+    systemLibrary("Sources/System/CZstd"),
+
+    // Support: basic types, generated messages, threads, text, cryptography, TLS, metrics and logging.
+    library("Support/Accounts", imports: "TOML", "Text", "Wire"),
+    library("Support/AdminWire", imports: "Wire", protobuf),
+    library("Support/Base"),
+    library("Support/Cryptography", imports: "CCrypto", "Text"),
+    library("Support/DNS", imports: "CSupport", "Threads", nio, nioLocks, nioPosix),
+    library("Support/Formats", imports: "Wire", protobuf),
+    library("Support/GoText", imports: "Base"),
+    library("Support/Gzip", imports: "CZlib"),
+    library("Support/HTTPClient", imports: "CCurl", "Text"),
+    library("Support/Logging", imports: "Base", "Metrics", "Text", logging),
+    library("Support/Metrics", imports: "Base"),
+    library("Support/Progress", imports: "CTerminal", deque),
+    library("Support/Text", imports: "Base"),
+    library("Support/Threads", imports: "Base", "CSupport"),
+    library("Support/TLS", imports: "Base", "CSupport", "CTLS", "Metrics", "Text", "Threads", nio, nioPosix),
+    library("Support/TOML", imports: "Base", "Text"),
+    library("Support/Wire", imports: protobuf),
+
+    // Core: Raft, the store, and the threads and connections that make a node of them.
+    library("Core/Bolt", imports: "Disk"),
+    library("Core/Disk", imports: "CSupport"),
+    library("Core/KVCodec"),
+    library("Core/MVCC", imports: "Base", "CSupport", "KVCodec", deque, heap),
+    library(
+        "Core/Node", imports: "Base", "CSupport", "Cryptography", "DNS", "Disk", "KVCodec", "MVCC", "Metrics",
+        "RaftCore", "Replica", "StateMachine", "Storage", "Text", "Threads", "Upgrade", deque),
+    library(
+        "Core/Peering", imports: "Base", "CSupport", "Cryptography", "DNS", "Disk", "Formats", "Metrics", "RaftCore",
+        "Replica", "StateMachine", "Text", "Threads", "Wire", nio, nioLocks, nioPosix),
+    library("Core/RaftCore", imports: "Base", deque),
+    library(
+        "Core/Replica", imports: "Base", "Disk", "Formats", "MVCC", "RaftCore", "StateMachine", "Storage", "Wire", deque
+    ),
+    library(
+        "Core/Snapshots", imports: "Base", "Bolt", "CSupport", "Cryptography", "Disk", "Formats", "KVCodec", "MVCC",
+        "Node", "RaftCore", "Replica", "StateMachine", "Storage", "Text", "Threads", "Upgrade", "Wire"),
+    library(
+        "Core/StateMachine", imports: "Base", "CSupport", "Formats", "KVCodec", "MVCC", "Wire", deque, hashTree, heap,
+        protobuf),
+    library("Core/Storage", imports: "Base", "CLMDB", "CLZ4", "CSupport", "Disk", "KVCodec", deque),
+    library("Core/Upgrade", imports: "CZstd", "Disk", "Formats", "KVCodec", "StateMachine", "Storage", "Wire"),
+
+    // Lua: the runtime of plugins, its host in a member, and its tools.
+    library("Lua/AuditSearch", imports: "PluginRuntime", "PluginSinks", "Text", deque),
+    library("Lua/AuditView", imports: "Text"),
+    library(
+        "Lua/PluginHost", imports: "AdminWire", "Base", "Disk", "KVCodec", "Logging", "MVCC", "Metrics", "Node",
+        "PluginRuntime", "PluginSinks", "RPC", "Replica", "StateMachine", "Text", "Threads", "Wire", deque, logging, nio
+    ),
+    library(
+        "Lua/Runtime", named: "PluginRuntime", imports: "Base", "CLua", "CSupport", "Cryptography", "KVCodec",
+        "Logging", "MVCC", "Metrics", "PluginSinks", "StateMachine", "TOML", "Text", "Threads", "Wire",
+        orderedCollections),
+    library(
+        "Lua/Sinks", named: "PluginSinks", imports: "Base", "CSupport", "CZlib", "Cryptography", "Disk", "Text",
+        "Threads", deque),
+    library(
+        "Lua/Tools", named: "PluginTools", imports: "Base", "CLua", "Cryptography", "Logging", "PluginRuntime",
+        "PluginSinks", "StateMachine", "TOML", "Text"),
+
+    // EtcdAPI: the gRPC server, and etcd's services on it.
+    library(
+        "EtcdAPI/API", imports: "APIOptions", "AdminWire", "Base", "Bolt", "CSupport", "Cryptography", "Disk", "Gzip",
+        "KVCodec", "MVCC", "Metrics", "Node", "Peering", "PluginHost", "PluginRuntime", "RPC", "Replica", "Snapshots",
+        "StateMachine", "Storage", "Text", "Threads", "Wire", deque, logging, nio, nioHTTP1, nioLocks, nioPosix,
+        protobuf),
+    library("EtcdAPI/APIOptions", imports: "Peering", "RPC", nio),
+    library(
+        "EtcdAPI/RPC", imports: "Base", "CNGHTTP2", "Gzip", "Text", deque, heap, nio, nioHTTP1, nioLocks, nioPosix,
+        nioWebSocket),
+
+    // Server: the settings, the interface of modules, and the process that puts a member together.
+    library(
+        "Server/Member", imports: "API", "APIOptions", "Accounts", "AdminWire", "AuditSearch", "AuditView", "Base",
+        "Bolt", "CBuild", "CSupport", "Cryptography", "DNS", "Disk", "Logging", "Metrics", "ModuleKit", "Node",
+        "Peering", "PluginHost", "PluginRuntime", "PluginSinks", "PluginTools", "Progress", "RPC", "RaftCore",
+        "Replica", "Settings", "Snapshots", "StateMachine", "Storage", "TLS", "TOML", "Text", "Threads", "Upgrade",
+        "Wire", argumentParser, logging, nio, nioPosix, protobuf),
+    .target(name: "MoonraftModuleKit", dependencies: resolved(kitDependencies), path: "Sources/Server/ModuleKit"),
+    library(
+        "Server/Settings", imports: "APIOptions", "Base", "CYAML", "Cryptography", "DNS", "Disk", "Logging", "Node",
+        "Peering", "PluginRuntime", "RPC", "Replica", "StateMachine", "Storage", "TOML", "Text", "Threads", nio),
+
+    // Client: the library for Swift programs. Of our targets, it uses only the generated messages, and TLS if a trait asks for it.
+    library(
+        "Client/Moonraft", imports: "Base", "Wire", asyncAlgorithms, grpc, grpcTransport, logging, metrics, nio,
+        nioHTTP2, nioPosix, nioSSL, nioTLS, openSSL, protobuf, serviceLifecycle, tracing),
+    library("Client/Testing", imports: "Moonraft", nio, nioPosix, subprocess, system),
+
+    // Programs
+    library("Programs/Both", named: "Programs", imports: "Server", "moonctl"),
+    program(
+        "Sources/Programs/moonctl", imports: "Accounts", "AdminWire", "AuditView", "Base", "Bolt", "CCurl", "CSupport",
+        "CTerminal", "Cryptography", "DNS", "Disk", "Formats", "GoText", "KVCodec", "MVCC", "Metrics", "Moonraft",
+        "Progress", "StateMachine", "TLS", "TOML", "Text", "Wire", argumentParser, asyncAlgorithms, deque, logging, nio,
+        nioPosix, protobuf),
+    // On a file system that ignores case, a target "moonraft" would share its build directory with the library.
+    .executableTarget(
+        name: "MoonraftServer", dependencies: ["MoonraftMember"] + modules.map { .target(name: $0[0].name) },
+        path: "Sources/Programs/moonraft"),
+]
+
+let tests: [Target] = [
+    testSupport(
+        "Simulator/Simulation", imports: "Base", "Disk", "KVCodec", "MVCC", "RaftCore", "Replica", "StateMachine",
+        "Storage", deque, heap),
+    program("Tests/Simulator/moonraft-sim", imports: "Base", "Simulation", argumentParser),
+    .testTarget(
+        name: "SimulatorTests",
+        dependencies: resolved(["Base", "Disk", "RaftCore", "Replica", "Simulation", "StateMachine", "TestScale"]),
+        path: "Tests/Simulator/SimulationTests"),
+
+    program("Tests/Support/moonraft-bare", imports: "Member"),
+    systemLibrary("Tests/Support/CPlainLua"),
+    systemLibrary("Tests/Support/CSpawn"),
+    testSupport("Support/BlockingClient", imports: "Base", "RPC", "Text", deque, nio, nioHTTP2, nioLocks, nioPosix),
+    testSupport(
+        "Support/ModuleFixture", imports: "API", "Archive", "Console", "Doctor", "Inspection", "ManagedMembership",
+        "Migration", "ModuleKit", "Peering", "PluginRuntime", "Providers", "RPC", "RemoteSinks", "Replica",
+        "ReplicatedSettings", "Settings", "SignOn", "StateMachine", "Tracing", logging, nio),
+    testSupport("Support/Scale", named: "TestScale"),
+    testSupport("Support/Shell", imports: "CSpawn"),
+
+    suite(
+        "Client/Moonraft", imports: "Moonraft", "Testing", "Wire", inMemoryTracing, logging, metrics, metricsTestKit,
+        nio, nioPosix, serviceLifecycle, subprocess, tracing, exclude: ["testdata"]),
+    suite("Core/Bolt", imports: "Bolt", "Disk"),
+    suite("Core/KVCodec", imports: "KVCodec"),
+    suite("Core/MVCC", imports: "KVCodec", "MVCC", "TestScale", exclude: ["testdata"]),
+    suite(
+        "Core/Node", imports: "Archive", "Base", "CSupport", "DNS", "Disk", "KVCodec", "MVCC", "Node", "RaftCore",
+        "Replica", "Snapshots", "StateMachine", "Storage", "Text", "Threads"),
+    suite(
+        "Core/Peering", imports: "Base", "CSupport", "DNS", "Disk", "Formats", "Peering", "RaftCore", "Replica",
+        "StateMachine", "TLS", "TestScale", nio, nioLocks, nioPosix),
+    suite("Core/RaftCore", imports: "Base", "RaftCore", "TestScale", exclude: ["testdata"]),
+    suite(
+        "Core/Replica", imports: "Base", "KVCodec", "MVCC", "RaftCore", "Replica", "Simulation", "StateMachine",
+        "Storage", "Text"),
+    suite(
+        "Core/StateMachine", imports: "Base", "Formats", "KVCodec", "MVCC", "StateMachine", "TestScale", "Upgrade",
+        "Wire"),
+    suite("Core/Storage", imports: "Base", "CLMDB", "CSupport", "Disk", "KVCodec", "Storage", "TestScale"),
+    suite(
+        "EtcdAPI/API", imports: "API", "APIOptions", "AdminWire", "Base", "BlockingClient", "Console", "Doctor",
+        "KVCodec", "MVCC", "Metrics", "Migration", "ModuleFixture", "ModuleKit", "Node", "Peering", "PluginHost",
+        "PluginRuntime", "PluginTools", "RPC", "RemoteSinks", "Replica", "Settings", "SignOn", "StateMachine", "TOML",
+        "Threads", "Wire", logging, nio, nioEmbedded, nioLocks, protobuf),
+    suite(
+        "EtcdAPI/RPC", imports: "Base", "BlockingClient", "CNGHTTP2", "CZlib", "Gzip", "RPC", "TestScale", nio,
+        nioEmbedded, nioHTTP1, nioLocks, nioPosix),
+    suite(
+        "Lua/Runtime", imports: "AuditSearch", "AuditView", "Base", "CLua", "CPlainLua", "CSupport", "Cryptography",
+        "HTTPClient", "KVCodec", "Logging", "MVCC", "Migration", "ModuleFixture", "PluginRuntime", "PluginSinks",
+        "PluginTools", "Providers", "RPC", "RemoteSinks", "SignOn", "StateMachine", "TOML", "Text"),
+    suite(
+        "Modules/Archive", imports: "Archive", "Base", "Bolt", "CSupport", "Cryptography", "Disk", "KVCodec",
+        "Migration", "Node", "RaftCore", "Replica", "Snapshots", "StateMachine", "Storage", "TestScale", "Text",
+        "Threads", "Wire"),
+    suite(
+        "Modules/Doctor", imports: "API", "AdminWire", "Archive", "Base", "Doctor", "Metrics", "Migration", "ModuleKit",
+        "Providers", "RPC", "RemoteSinks", "Replica", "Settings", "Tracing", "Wire", logging),
+    suite(
+        "Modules/RemoteSinks", imports: "Base", "Cryptography", "DNS", "HTTPClient", "Logging", "PluginSinks",
+        "RemoteSinks", "Text", "Threads", nio, nioHTTP1, nioPosix),
+    suite("Modules/Tracing", imports: "Settings", "Tracing"),
+    suite(
+        "Programs/moonctl", imports: "AdminWire", "Base", "Bolt", "Cryptography", "Disk", "GoText", "KVCodec",
+        "Moonraft", "RPC", "Shell", "StateMachine", "TOML", "Text", "Wire", "moonctl", argumentParser, nioPosix,
+        protobuf),
+    suite(
+        "Server/Settings", imports: "Archive", "Base", "DNS", "Logging", "ModuleFixture", "ReplicatedSettings",
+        "Settings", "StateMachine", "TOML", "Text", logging),
+    suite("Support/Base", imports: "Base"),
+    suite("Support/Cryptography", imports: "Cryptography", "Text"),
+    suite("Support/DNS", imports: "DNS", nio, nioLocks, nioPosix),
+    suite("Support/Logging", imports: "Logging", logging),
+    suite("Support/Metrics", imports: "Metrics"),
+    suite("Support/Progress", imports: "Progress"),
+    suite("Support/TLS", imports: "BlockingClient", "RPC", "Shell", "TLS", nio, nioLocks, nioPosix),
+    suite("Support/Text", imports: "Text"),
+    suite("Support/Threads", imports: "Threads"),
+    suite("Support/Wire", imports: "Wire", protobuf),
+]
+
 let package = Package(
     name: "moonraft",
     // For the client library, as grpc-swift requires. The programs run on Linux only.
@@ -100,470 +275,19 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-metrics", from: "2.7.0"),
         .package(url: "https://github.com/apple/swift-distributed-tracing", from: "1.3.0"),
     ],
-    targets: [
-        // System: C code and system libraries. These name no pkg-config files: SwiftPM would look for them in every build,
-        // and tell the users of the client library to install what only the server needs.
-        .target(
-            name: "CMoonraftBuild",
-            path: "Sources/System/CBuild",
-            // SwiftPM copies the bundled plugins beside the server, also in a package that depends on this one. For a Swift
-            // target, it would also generate code that imports all of Foundation and knows the path of the build.
-            resources: [.copy("../../../plugins")],
-            cSettings: Context.environment["MOONRAFT_COMMIT_HEADER"].map { [.define("COMMIT_HEADER", to: "\"\($0)\"")] }
-        ),
-        .target(name: "CMoonraftCrypto", path: "Sources/System/CCrypto", linkerSettings: [.linkedLibrary("crypto")]),
-        .target(
-            name: "CMoonraftCurl", path: "Sources/System/CCurl",
-            linkerSettings: [.linkedLibrary("curl"), .linkedLibrary("expat")]),
-        .systemLibrary(
-            name: "CMoonraftLMDB", path: "Sources/System/CLMDB"),
-        .systemLibrary(name: "CMoonraftLZ4", path: "Sources/System/CLZ4"),
-        .target(
-            name: "CMoonraftLua", path: "Sources/System/CLua",
-            exclude: ["formats", "schema"],
-            linkerSettings: [.linkedLibrary("lua5.4"), .linkedLibrary("pcre2-8"), .linkedLibrary("yaml")]),
-        .systemLibrary(
-            name: "CMoonraftNGHTTP2",
-            path: "Sources/System/CNGHTTP2"),
-        .target(
-            name: "CMoonraftSupport",
-            path: "Sources/System/CSupport",
-            linkerSettings: [.linkedLibrary("crypt"), .linkedLibrary("resolv")]),
-        .target(
-            name: "CMoonraftTLS",
-            path: "Sources/System/CTLS",
-            linkerSettings: [.linkedLibrary("ssl"), .linkedLibrary("crypto")]),
-        .target(name: "CMoonraftTerminal", path: "Sources/System/CTerminal"),
-        .systemLibrary(name: "CMoonraftYAML", path: "Sources/System/CYAML"),
-        .systemLibrary(
-            name: "CMoonraftZlib", path: "Sources/System/CZlib"),
-        .systemLibrary(name: "CMoonraftZstd", path: "Sources/System/CZstd"),
-
-        // Support: basic types, generated messages, threads, text, cryptography, TLS, metrics and logging.
-        .target(
-            name: "MoonraftAccounts", dependencies: ["MoonraftTOML", "MoonraftText", "MoonraftWire"],
-            path: "Sources/Support/Accounts"),
-        .target(
-            name: "MoonraftAdminWire", dependencies: ["MoonraftWire", protobuf], path: "Sources/Support/AdminWire"),
-        .target(name: "MoonraftBase", path: "Sources/Support/Base"),
-        .target(
-            name: "MoonraftCryptography",
-            dependencies: ["CMoonraftCrypto", "MoonraftText"],
-            path: "Sources/Support/Cryptography"),
-        .target(
-            name: "MoonraftDNS",
-            dependencies: ["CMoonraftSupport", "MoonraftThreads", nio, nioLocks, nioPosix],
-            path: "Sources/Support/DNS"),
-        .target(
-            name: "MoonraftFormats", dependencies: ["MoonraftWire", protobuf], path: "Sources/Support/Formats"),
-        .target(name: "MoonraftGoText", dependencies: ["MoonraftBase"], path: "Sources/Support/GoText"),
-        .target(name: "MoonraftGzip", dependencies: ["CMoonraftZlib"], path: "Sources/Support/Gzip"),
-        .target(
-            name: "MoonraftHTTPClient", dependencies: ["CMoonraftCurl", "MoonraftText"],
-            path: "Sources/Support/HTTPClient"),
-        .target(
-            name: "MoonraftLogging", dependencies: ["MoonraftBase", "MoonraftMetrics", "MoonraftText", logging],
-            path: "Sources/Support/Logging"),
-        .target(
-            name: "MoonraftMetrics",
-            dependencies: ["MoonraftBase"],
-            path: "Sources/Support/Metrics"),
-        .target(
-            name: "MoonraftProgress", dependencies: ["CMoonraftTerminal", deque], path: "Sources/Support/Progress"),
-        .target(
-            name: "MoonraftText",
-            dependencies: ["MoonraftBase"],
-            path: "Sources/Support/Text"),
-        .target(
-            name: "MoonraftThreads", dependencies: ["CMoonraftSupport", "MoonraftBase"],
-            path: "Sources/Support/Threads"),
-        .target(
-            name: "MoonraftTLS",
-            dependencies: [
-                "CMoonraftSupport", "CMoonraftTLS", "MoonraftBase", "MoonraftMetrics", "MoonraftText",
-                "MoonraftThreads",
-                nio, nioPosix,
-            ], path: "Sources/Support/TLS"),
-        .target(
-            name: "MoonraftTOML",
-            dependencies: ["MoonraftBase", "MoonraftText"],
-            path: "Sources/Support/TOML"),
-        .target(
-            name: "MoonraftWire", dependencies: [protobuf], path: "Sources/Support/Wire"),
-
-        // Core: Raft, the store, and the threads and connections that make a node of them.
-        .target(
-            name: "MoonraftSnapshots",
-            dependencies: [
-                "CMoonraftSupport", "MoonraftBase", "MoonraftBolt", "MoonraftCryptography", "MoonraftDisk",
-                "MoonraftFormats", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftNode", "MoonraftRaftCore",
-                "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", "MoonraftThreads",
-                "MoonraftUpgrade", "MoonraftWire",
-            ], path: "Sources/Core/Snapshots"),
-        .target(
-            name: "MoonraftUpgrade",
-            dependencies: [
-                "CMoonraftZstd", "MoonraftDisk", "MoonraftFormats", "MoonraftKVCodec", "MoonraftStateMachine",
-                "MoonraftStorage", "MoonraftWire",
-            ], path: "Sources/Core/Upgrade"),
-        .target(name: "MoonraftBolt", dependencies: ["MoonraftDisk"], path: "Sources/Core/Bolt"),
-        .target(
-            name: "MoonraftDisk", dependencies: ["CMoonraftSupport"], path: "Sources/Core/Disk"),
-        .target(name: "MoonraftKVCodec", path: "Sources/Core/KVCodec"),
-        .target(
-            name: "MoonraftMVCC",
-            dependencies: ["CMoonraftSupport", "MoonraftBase", "MoonraftKVCodec", deque, heap],
-            path: "Sources/Core/MVCC"),
-        .target(
-            name: "MoonraftNode",
-            dependencies: [
-                "CMoonraftSupport", "MoonraftBase", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk",
-                "MoonraftKVCodec", "MoonraftMVCC", "MoonraftMetrics", "MoonraftRaftCore", "MoonraftReplica",
-                "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", "MoonraftThreads", "MoonraftUpgrade", deque,
-            ],
-            path: "Sources/Core/Node"),
-        .target(
-            name: "MoonraftPeering",
-            dependencies: [
-                "CMoonraftSupport", "MoonraftBase", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk",
-                "MoonraftFormats", "MoonraftMetrics", "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine",
-                "MoonraftText", "MoonraftThreads", "MoonraftWire", nio, nioLocks, nioPosix,
-            ],
-            path: "Sources/Core/Peering"),
-        .target(
-            name: "MoonraftRaftCore",
-            dependencies: ["MoonraftBase", deque],
-            path: "Sources/Core/RaftCore"),
-        .target(
-            name: "MoonraftReplica",
-            dependencies: [
-                "MoonraftBase", "MoonraftDisk", "MoonraftFormats", "MoonraftMVCC", "MoonraftRaftCore",
-                "MoonraftStateMachine", "MoonraftStorage", "MoonraftWire", deque,
-            ],
-            path: "Sources/Core/Replica"),
-        .target(
-            name: "MoonraftStateMachine",
-            dependencies: [
-                "CMoonraftSupport", "MoonraftBase", "MoonraftFormats", "MoonraftKVCodec", "MoonraftMVCC",
-                "MoonraftWire", deque, hashTree, heap, protobuf,
-            ],
-            path: "Sources/Core/StateMachine"),
-        .target(
-            name: "MoonraftStorage",
-            dependencies: [
-                "CMoonraftLMDB", "CMoonraftLZ4", "CMoonraftSupport", "MoonraftBase", "MoonraftDisk",
-                "MoonraftKVCodec",
-                deque,
-            ],
-            path: "Sources/Core/Storage"),
-
-        // Lua: the runtime of plugins, its host in a member, and its tools.
-        .target(
-            name: "MoonraftAuditSearch",
-            dependencies: ["MoonraftPluginRuntime", "MoonraftPluginSinks", "MoonraftText", deque],
-            path: "Sources/Lua/AuditSearch"),
-        .target(
-            name: "MoonraftAuditView", dependencies: ["MoonraftText"], path: "Sources/Lua/AuditView"),
-        .target(
-            name: "MoonraftPluginHost",
-            dependencies: [
-                "MoonraftAdminWire", "MoonraftBase", "MoonraftDisk", "MoonraftKVCodec", "MoonraftLogging",
-                "MoonraftMVCC",
-                "MoonraftMetrics", "MoonraftNode", "MoonraftPluginRuntime", "MoonraftPluginSinks", "MoonraftRPC",
-                "MoonraftReplica", "MoonraftStateMachine", "MoonraftText", "MoonraftThreads", "MoonraftWire", deque,
-                logging, nio,
-            ],
-            path: "Sources/Lua/PluginHost"),
-        .target(
-            name: "MoonraftPluginRuntime",
-            dependencies: [
-                "CMoonraftLua", "CMoonraftSupport", "MoonraftBase", "MoonraftCryptography", "MoonraftKVCodec",
-                "MoonraftLogging", "MoonraftMVCC", "MoonraftMetrics", "MoonraftPluginSinks", "MoonraftStateMachine",
-                "MoonraftTOML", "MoonraftText", "MoonraftThreads", "MoonraftWire", orderedCollections,
-            ],
-            path: "Sources/Lua/Runtime"),
-        .target(
-            name: "MoonraftPluginSinks",
-            dependencies: [
-                "CMoonraftSupport", "CMoonraftZlib", "MoonraftBase", "MoonraftCryptography", "MoonraftDisk",
-                "MoonraftText", "MoonraftThreads", deque,
-            ], path: "Sources/Lua/Sinks"),
-        .target(
-            name: "MoonraftPluginTools",
-            dependencies: [
-                "CMoonraftLua", "MoonraftBase", "MoonraftCryptography", "MoonraftLogging", "MoonraftPluginRuntime",
-                "MoonraftPluginSinks", "MoonraftStateMachine", "MoonraftTOML", "MoonraftText",
-            ],
-            path: "Sources/Lua/Tools"),
-
-        // EtcdAPI: the gRPC server, and etcd's services on it.
-        .target(
-            name: "MoonraftAPI",
-            dependencies: [
-                "CMoonraftSupport", "MoonraftAPIOptions", "MoonraftAdminWire", "MoonraftSnapshots", "MoonraftBase",
-                "MoonraftBolt", "MoonraftCryptography", "MoonraftDisk", "MoonraftGzip", "MoonraftKVCodec",
-                "MoonraftMVCC", "MoonraftMetrics", "MoonraftNode", "MoonraftPeering", "MoonraftPluginHost",
-                "MoonraftPluginRuntime", "MoonraftRPC", "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage",
-                "MoonraftText", "MoonraftThreads", "MoonraftWire", deque, logging, nio, nioHTTP1, nioLocks, nioPosix,
-                protobuf,
-            ], path: "Sources/EtcdAPI/API"),
-        .target(
-            name: "MoonraftAPIOptions", dependencies: ["MoonraftPeering", "MoonraftRPC", nio],
-            path: "Sources/EtcdAPI/APIOptions"),
-        .target(
-            name: "MoonraftRPC",
-            dependencies: [
-                "CMoonraftNGHTTP2", "MoonraftBase", "MoonraftGzip", "MoonraftText", deque, heap, nio, nioHTTP1,
-                nioLocks, nioPosix, nioWebSocket,
-            ],
-            path: "Sources/EtcdAPI/RPC"),
-
-        // Server: the settings, the interface of modules, and the process that puts a member together.
-        .target(
-            name: "MoonraftMember",
-            dependencies: [
-                "CMoonraftBuild", "CMoonraftSupport", "MoonraftAPI", "MoonraftAPIOptions", "MoonraftAccounts",
-                "MoonraftAdminWire", "MoonraftAuditSearch", "MoonraftAuditView", "MoonraftSnapshots", "MoonraftBase",
-                "MoonraftBolt", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk", "MoonraftLogging",
-                "MoonraftMetrics", "MoonraftModuleKit", "MoonraftNode", "MoonraftPeering", "MoonraftPluginHost",
-                "MoonraftPluginRuntime", "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftProgress",
-                "MoonraftRPC", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSettings", "MoonraftStateMachine",
-                "MoonraftStorage", "MoonraftTLS", "MoonraftTOML", "MoonraftText", "MoonraftThreads", "MoonraftUpgrade",
-                "MoonraftWire", argumentParser, logging, nio, nioPosix, protobuf,
-            ], path: "Sources/Server/Member"),
-        .target(name: "MoonraftModuleKit", dependencies: kitDependencies, path: "Sources/Server/ModuleKit"),
-        .target(
-            name: "MoonraftSettings",
-            dependencies: [
-                "CMoonraftYAML", "MoonraftAPIOptions", "MoonraftBase", "MoonraftCryptography", "MoonraftDNS",
-                "MoonraftDisk", "MoonraftLogging", "MoonraftNode", "MoonraftPeering", "MoonraftPluginRuntime",
-                "MoonraftRPC", "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage", "MoonraftTOML",
-                "MoonraftText", "MoonraftThreads", nio,
-            ], path: "Sources/Server/Settings"),
-
-        // Client: the library for Swift programs. Of our targets, it uses only the generated messages, and TLS if a trait asks for it.
-        .target(
-            name: "Moonraft",
-            dependencies: [
-                "MoonraftBase", "MoonraftWire", asyncAlgorithms, grpc, grpcTransport, logging, metrics, nio, nioHTTP2,
-                nioPosix, nioSSL, nioTLS, openSSL, protobuf, serviceLifecycle, tracing,
-            ],
-            path: "Sources/Client/Moonraft"),
-        .target(
-            name: "MoonraftTesting",
-            dependencies: ["Moonraft", nio, nioPosix, subprocess, system],
-            path: "Sources/Client/Testing"),
-
-        // Programs
-        .target(name: "MoonraftPrograms", dependencies: ["MoonraftServer", "moonctl"], path: "Sources/Programs/Both"),
-        .executableTarget(
-            name: "moonctl",
-            dependencies: [
-                "CMoonraftCurl", "CMoonraftSupport", "CMoonraftTerminal", "Moonraft", "MoonraftAccounts",
-                "MoonraftAdminWire", "MoonraftAuditView", "MoonraftBase", "MoonraftBolt", "MoonraftCryptography",
-                "MoonraftDNS", "MoonraftDisk", "MoonraftFormats", "MoonraftGoText", "MoonraftKVCodec", "MoonraftMVCC",
-                "MoonraftMetrics", "MoonraftProgress", "MoonraftStateMachine", "MoonraftTLS", "MoonraftTOML",
-                "MoonraftText", "MoonraftWire", argumentParser, asyncAlgorithms, deque, logging, nio, nioPosix,
-                protobuf,
-            ], path: "Sources/Programs/moonctl"),
-        // On a file system that ignores case, a target "moonraft" would share its build directory with the library.
-        .executableTarget(
-            name: "MoonraftServer", dependencies: ["MoonraftMember"] + modules.map { .target(name: $0[0].name) },
-            path: "Sources/Programs/moonraft"),
-
-        // Tests
-        .target(
-            name: "MoonraftSimulation",
-            dependencies: [
-                "MoonraftBase", "MoonraftDisk", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftRaftCore",
-                "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage", deque, heap,
-            ],
-            path: "Tests/Simulator/Simulation"),
-        .executableTarget(
-            name: "moonraft-sim",
-            dependencies: ["MoonraftBase", "MoonraftSimulation", argumentParser],
-            path: "Tests/Simulator/moonraft-sim"),
-        .executableTarget(name: "moonraft-bare", dependencies: ["MoonraftMember"], path: "Tests/Support/moonraft-bare"),
-        .target(
-            name: "MoonraftBlockingClient",
-            dependencies: ["MoonraftBase", "MoonraftRPC", "MoonraftText", deque, nio, nioHTTP2, nioLocks, nioPosix],
-            path: "Tests/Support/BlockingClient"),
-        .systemLibrary(name: "CMoonraftPlainLua", path: "Tests/Support/CPlainLua"),
-        .systemLibrary(name: "CMoonraftSpawn", path: "Tests/Support/CSpawn"),
-        .target(
-            name: "MoonraftModuleFixture",
-            dependencies: [
-                "MoonraftAPI", "MoonraftArchive", "MoonraftConsole", "MoonraftDoctor", "MoonraftInspection",
-                "MoonraftManagedMembership", "MoonraftMigration", "MoonraftModuleKit", "MoonraftPeering",
-                "MoonraftPluginRuntime", "MoonraftProviders", "MoonraftRPC", "MoonraftRemoteSinks", "MoonraftReplica",
-                "MoonraftReplicatedSettings", "MoonraftSettings", "MoonraftSignOn", "MoonraftStateMachine",
-                "MoonraftTracing", logging, nio,
-            ], path: "Tests/Support/ModuleFixture"),
-        .target(name: "MoonraftShell", dependencies: ["CMoonraftSpawn"], path: "Tests/Support/Shell"),
-        .target(name: "MoonraftTestScale", path: "Tests/Support/Scale"),
-        .testTarget(
-            name: "MoonraftAPITests",
-            dependencies: [
-                "MoonraftAPI", "MoonraftAPIOptions", "MoonraftAdminWire", "MoonraftBase", "MoonraftBlockingClient",
-                "MoonraftConsole", "MoonraftDoctor", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftMetrics",
-                "MoonraftMigration", "MoonraftModuleFixture", "MoonraftModuleKit", "MoonraftNode", "MoonraftPeering",
-                "MoonraftPluginHost", "MoonraftPluginRuntime", "MoonraftPluginTools", "MoonraftRPC",
-                "MoonraftRemoteSinks", "MoonraftReplica", "MoonraftSettings", "MoonraftSignOn", "MoonraftStateMachine",
-                "MoonraftTOML", "MoonraftThreads", "MoonraftWire", logging, nio, nioEmbedded, nioLocks, protobuf,
-            ], path: "Tests/Unit/EtcdAPI/API"),
-        .testTarget(
-            name: "MoonraftBackupTests",
-            dependencies: [
-                "CMoonraftSupport", "MoonraftArchive", "MoonraftBase", "MoonraftBolt", "MoonraftCryptography",
-                "MoonraftDisk", "MoonraftKVCodec", "MoonraftMigration", "MoonraftNode", "MoonraftRaftCore",
-                "MoonraftReplica", "MoonraftSnapshots", "MoonraftStateMachine", "MoonraftStorage", "MoonraftTestScale",
-                "MoonraftText", "MoonraftThreads", "MoonraftWire",
-            ], path: "Tests/Unit/Modules/Archive"),
-        .testTarget(
-            name: "MoonraftBoltTests", dependencies: ["MoonraftBolt", "MoonraftDisk"], path: "Tests/Unit/Core/Bolt"),
-        .testTarget(
-            name: "MoonraftCryptographyTests",
-            dependencies: ["MoonraftCryptography", "MoonraftText"],
-            path: "Tests/Unit/Support/Cryptography"),
-        .testTarget(
-            name: "MoonraftDNSTests", dependencies: ["MoonraftDNS", nio, nioLocks, nioPosix],
-            path: "Tests/Unit/Support/DNS"),
-        .testTarget(
-            name: "MoonraftDoctorTests",
-            dependencies: [
-                "MoonraftAPI", "MoonraftAdminWire", "MoonraftArchive", "MoonraftBase", "MoonraftDoctor",
-                "MoonraftMetrics", "MoonraftMigration", "MoonraftModuleKit", "MoonraftProviders", "MoonraftRPC",
-                "MoonraftRemoteSinks",
-                "MoonraftReplica", "MoonraftSettings", "MoonraftTracing", "MoonraftWire", logging,
-            ], path: "Tests/Unit/Modules/Doctor"),
-        .testTarget(
-            name: "MoonraftTracingTests", dependencies: ["MoonraftSettings", "MoonraftTracing"],
-            path: "Tests/Unit/Modules/Tracing"),
-        .testTarget(name: "MoonraftBaseTests", dependencies: ["MoonraftBase"], path: "Tests/Unit/Support/Base"),
-        .testTarget(name: "MoonraftKVCodecTests", dependencies: ["MoonraftKVCodec"], path: "Tests/Unit/Core/KVCodec"),
-        .testTarget(
-            name: "MoonraftLibraryTests",
-            dependencies: [
-                "Moonraft", "MoonraftTesting", "MoonraftWire", inMemoryTracing, logging, metrics, metricsTestKit, nio,
-                nioPosix, serviceLifecycle, subprocess, tracing,
-            ],
-            path: "Tests/Unit/Client/Moonraft",
-            exclude: ["testdata"]),
-        .testTarget(
-            name: "MoonraftLoggingTests", dependencies: ["MoonraftLogging", logging], path: "Tests/Unit/Support/Logging"
-        ),
-        .testTarget(
-            name: "MoonraftMVCCTests",
-            dependencies: ["MoonraftKVCodec", "MoonraftMVCC", "MoonraftTestScale"],
-            path: "Tests/Unit/Core/MVCC",
-            exclude: ["testdata"]),
-        .testTarget(
-            name: "MoonraftMetricsTests", dependencies: ["MoonraftMetrics"], path: "Tests/Unit/Support/Metrics"),
-        .testTarget(
-            name: "MoonctlTests",
-            dependencies: [
-                "Moonraft", "MoonraftAdminWire", "MoonraftBase", "MoonraftBolt", "MoonraftCryptography", "MoonraftDisk",
-                "MoonraftGoText", "MoonraftKVCodec", "MoonraftRPC", "MoonraftShell", "MoonraftStateMachine",
-                "MoonraftTOML", "MoonraftText", "MoonraftWire", "moonctl", argumentParser, nioPosix, protobuf,
-            ],
-            path: "Tests/Unit/Programs/moonctl"),
-        .testTarget(
-            name: "MoonraftNodeTests",
-            dependencies: [
-                "CMoonraftSupport", "MoonraftArchive", "MoonraftBase", "MoonraftDNS", "MoonraftDisk", "MoonraftKVCodec",
-                "MoonraftMVCC", "MoonraftNode", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSnapshots",
-                "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", "MoonraftThreads",
-            ], path: "Tests/Unit/Core/Node"),
-        .testTarget(
-            name: "MoonraftPeeringTests",
-            dependencies: [
-                "CMoonraftSupport", "MoonraftBase", "MoonraftDNS", "MoonraftDisk", "MoonraftFormats", "MoonraftPeering",
-                "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine", "MoonraftTLS", "MoonraftTestScale", nio,
-                nioLocks, nioPosix,
-            ],
-            path: "Tests/Unit/Core/Peering"),
-        .testTarget(
-            name: "MoonraftPluginRuntimeTests",
-            dependencies: [
-                "CMoonraftLua", "CMoonraftPlainLua", "CMoonraftSupport", "MoonraftAuditSearch", "MoonraftAuditView",
-                "MoonraftBase", "MoonraftCryptography", "MoonraftHTTPClient", "MoonraftKVCodec", "MoonraftLogging",
-                "MoonraftMVCC", "MoonraftMigration", "MoonraftModuleFixture", "MoonraftPluginRuntime",
-                "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftProviders", "MoonraftRPC", "MoonraftRemoteSinks",
-                "MoonraftSignOn", "MoonraftStateMachine", "MoonraftTOML", "MoonraftText",
-            ], path: "Tests/Unit/Lua/Runtime"),
-        .testTarget(
-            name: "MoonraftRemoteSinksTests",
-            dependencies: [
-                "MoonraftBase", "MoonraftCryptography", "MoonraftDNS", "MoonraftHTTPClient", "MoonraftLogging",
-                "MoonraftPluginSinks", "MoonraftRemoteSinks", "MoonraftText", "MoonraftThreads", nio, nioHTTP1,
-                nioPosix,
-            ], path: "Tests/Unit/Modules/RemoteSinks"),
-        .testTarget(
-            name: "MoonraftProgressTests", dependencies: ["MoonraftProgress"], path: "Tests/Unit/Support/Progress"),
-        .testTarget(
-            name: "MoonraftRPCTests",
-            dependencies: [
-                "CMoonraftNGHTTP2", "CMoonraftZlib", "MoonraftBase", "MoonraftBlockingClient",
-                "MoonraftGzip", "MoonraftRPC", "MoonraftTestScale", nio, nioEmbedded, nioHTTP1, nioLocks, nioPosix,
-            ],
-            path: "Tests/Unit/EtcdAPI/RPC"),
-        .testTarget(
-            name: "MoonraftRaftCoreTests",
-            dependencies: ["MoonraftBase", "MoonraftRaftCore", "MoonraftTestScale"],
-            path: "Tests/Unit/Core/RaftCore",
-            exclude: ["testdata"]),
-        .testTarget(
-            name: "MoonraftReplicaTests",
-            dependencies: [
-                "MoonraftBase", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftRaftCore", "MoonraftReplica",
-                "MoonraftSimulation", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText",
-            ],
-            path: "Tests/Unit/Core/Replica"),
-        .testTarget(
-            name: "MoonraftSettingsTests",
-            dependencies: [
-                "MoonraftArchive", "MoonraftBase", "MoonraftDNS", "MoonraftLogging", "MoonraftModuleFixture",
-                "MoonraftReplicatedSettings", "MoonraftSettings", "MoonraftStateMachine", "MoonraftTOML",
-                "MoonraftText", logging,
-            ], path: "Tests/Unit/Server/Settings"),
-        .testTarget(
-            name: "MoonraftSimulationTests",
-            dependencies: [
-                "MoonraftBase", "MoonraftDisk", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSimulation",
-                "MoonraftStateMachine", "MoonraftTestScale",
-            ],
-            path: "Tests/Simulator/SimulationTests"),
-        .testTarget(
-            name: "MoonraftStateMachineTests",
-            dependencies: [
-                "MoonraftBase", "MoonraftFormats", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftStateMachine",
-                "MoonraftTestScale", "MoonraftUpgrade", "MoonraftWire",
-            ],
-            path: "Tests/Unit/Core/StateMachine"),
-        .testTarget(
-            name: "MoonraftStorageTests",
-            dependencies: [
-                "CMoonraftLMDB", "CMoonraftSupport", "MoonraftBase", "MoonraftDisk", "MoonraftKVCodec",
-                "MoonraftStorage", "MoonraftTestScale",
-            ],
-            path: "Tests/Unit/Core/Storage"),
-        .testTarget(
-            name: "MoonraftTLSTests",
-            dependencies: [
-                "MoonraftBlockingClient", "MoonraftRPC", "MoonraftShell", "MoonraftTLS", nio, nioLocks, nioPosix,
-            ],
-            path: "Tests/Unit/Support/TLS"),
-        .testTarget(name: "MoonraftTextTests", dependencies: ["MoonraftText"], path: "Tests/Unit/Support/Text"),
-        .testTarget(
-            name: "MoonraftThreadsTests", dependencies: ["MoonraftThreads"], path: "Tests/Unit/Support/Threads"),
-        .testTarget(
-            name: "MoonraftWireTests", dependencies: ["MoonraftWire", protobuf], path: "Tests/Unit/Support/Wire"),
-    ] + modules.joined()
+    targets: sources + modules.joined() + tests
 )
 
-// Tests that import a deleted module are left out, so that the programs still build. scripts/check-targets.py names them.
-while let index = package.targets.firstIndex(where: { $0.path?.hasPrefix("Tests/") == true && lacksDependency($0) }) {
-    package.targets.remove(at: index)
+// `make check SUITE=…` names the directories of the suites that it needs, and nothing else is built.
+if let paths = Context.environment["MOONRAFT_SUITES"]?.split(separator: " ") {
+    var needed = Set(tests.filter { paths.contains(Substring($0.path ?? "")) }.map(\.name))
+    while let next = package.targets.filter({ needed.contains($0.name) }).flatMap(ownImports).first(where: {
+        !needed.contains($0)
+    }) {
+        needed.insert(next)
+    }
+    package.products = []
+    package.targets.removeAll { !needed.contains($0.name) }
 }
 
 if Context.environment["MOONRAFT_FUZZ"] != nil {
@@ -571,29 +295,75 @@ if Context.environment["MOONRAFT_FUZZ"] != nil {
     package.targets = fuzzed(package.targets)
 }
 
+// MARK: Kinds of targets
+
+/// - Parameter name: if it is not that of the directory.
+func library(_ path: String, named name: String? = nil, imports: Target.Dependency...) -> Target {
+    .target(name: name.map(fullName) ?? targetName(path), dependencies: resolved(imports), path: "Sources/\(path)")
+}
+
+func cLibrary(_ name: String, links: String..., exclude: [String] = []) -> Target {
+    .target(
+        name: fullName(name), path: "Sources/System/\(name)", exclude: exclude,
+        linkerSettings: links.map { .linkedLibrary($0) })
+}
+
+func systemLibrary(_ path: String) -> Target { .systemLibrary(name: targetName(path), path: path) }
+
+func program(_ path: String, imports: Target.Dependency...) -> Target {
+    .executableTarget(name: targetName(path), dependencies: resolved(imports), path: path)
+}
+
 /// The targets of a module.
 ///
 /// - Parameters:
-///   - dependencies: what it imports besides `kitDependencies`.
+///   - imports: what it imports besides `kitDependencies`.
 ///   - exclude: its files that are not Swift, besides README.md.
 ///   - embedsFiles: whether it has a directory `Files`, whose C code embeds `Files/pages` in the program.
 @MainActor func module(
-    _ name: String, _ dependencies: [Target.Dependency] = [], exclude: [String] = [], embedsFiles: Bool = false
+    _ name: String, imports: Target.Dependency..., exclude: [String] = [], embedsFiles: Bool = false
 ) -> [Target] {
     let path = "Sources/Modules/\(name)"
     let files: [Target] =
         embedsFiles ? [.target(name: "CMoonraft\(name)", path: "\(path)/Files", exclude: ["pages"])] : []
     let code = Target.target(
         name: "Moonraft\(name)",
-        dependencies: ["MoonraftModuleKit"] + kitDependencies + dependencies + files.map { .target(name: $0.name) },
+        dependencies: resolved(["ModuleKit"] + kitDependencies + imports) + files.map { .target(name: $0.name) },
         path: path, exclude: ["README.md"] + exclude + (embedsFiles ? ["Files"] : []))
     return [code] + files
 }
 
-@MainActor func lacksDependency(_ target: Target) -> Bool {
-    target.dependencies.contains { dependency in
-        guard case .byNameItem(let name, _) = dependency else { return false }
-        return !package.targets.contains { $0.name == name }
+/// The unit tests of the target with this path below Sources.
+func suite(_ path: String, imports: Target.Dependency..., exclude: [String] = []) -> Target {
+    let name = path.split(separator: "/").joined(separator: "_") + "Tests"
+    return .testTarget(name: name, dependencies: resolved(imports), path: "Tests/Unit/\(path)", exclude: exclude)
+}
+
+func testSupport(_ path: String, named name: String? = nil, imports: Target.Dependency...) -> Target {
+    .target(name: name.map(fullName) ?? targetName(path), dependencies: resolved(imports), path: "Tests/\(path)")
+}
+
+// MARK: Names
+
+func targetName(_ path: String) -> String { fullName(String(path.split(separator: "/").last ?? "")) }
+
+/// The client library and the programs have no prefix.
+func fullName(_ name: String) -> String {
+    if name.lowercased().hasPrefix("moon") { return name }
+    let isC = name.hasPrefix("C") && name.dropFirst().first?.isUppercase == true
+    return isC ? "CMoonraft" + name.dropFirst() : "Moonraft" + name
+}
+
+func resolved(_ dependencies: [Target.Dependency]) -> [Target.Dependency] {
+    dependencies.map { if case .byNameItem(let name, _) = $0 { .byName(name: fullName(name)) } else { $0 } }
+}
+
+func ownImports(of target: Target) -> [String] {
+    target.dependencies.compactMap {
+        switch $0 {
+        case .byNameItem(let name, _), .targetItem(let name, _): name
+        default: nil
+        }
     }
 }
 
@@ -655,17 +425,14 @@ var grpcTransport: Target.Dependency {
     }
     let fuzzer = Target.executableTarget(
         name: "moonraft-fuzz",
-        dependencies: [
-            "CMoonraftLua", "CMoonraftPlainLua", "CMoonraftZstd", "Moonraft", "MoonraftAPI", "MoonraftAPIOptions",
-            "MoonraftAccounts", "MoonraftAdminWire", "MoonraftArchive", "MoonraftAuditSearch", "MoonraftAuditView",
-            "MoonraftBase", "MoonraftBlockingClient", "MoonraftCryptography", "MoonraftDNS", "MoonraftDisk",
-            "MoonraftDoctor", "MoonraftFormats", "MoonraftGzip", "MoonraftHTTPClient", "MoonraftKVCodec",
-            "MoonraftMVCC", "MoonraftMigration", "MoonraftModuleFixture", "MoonraftNode", "MoonraftPeering",
-            "MoonraftPluginHost", "MoonraftPluginRuntime", "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftRPC",
-            "MoonraftRaftCore", "MoonraftRemoteSinks", "MoonraftReplica", "MoonraftSettings", "MoonraftSnapshots",
-            "MoonraftStateMachine", "MoonraftStorage", "MoonraftTLS", "MoonraftTOML", "MoonraftText", "MoonraftTracing",
-            "MoonraftWire", "moonctl", logging, nio, nioEmbedded, nioPosix,
-        ],
+        dependencies: resolved([
+            "CLua", "CPlainLua", "CZstd", "Moonraft", "API", "APIOptions", "Accounts", "AdminWire", "Archive",
+            "AuditSearch", "AuditView", "Base", "BlockingClient", "Cryptography", "DNS", "Disk", "Doctor", "Formats",
+            "Gzip", "HTTPClient", "KVCodec", "MVCC", "Migration", "ModuleFixture", "Node", "Peering", "PluginHost",
+            "PluginRuntime", "PluginSinks", "PluginTools", "RPC", "RaftCore", "RemoteSinks", "Replica", "Settings",
+            "Snapshots", "StateMachine", "Storage", "TLS", "TOML", "Text", "Tracing", "Wire", "moonctl", logging, nio,
+            nioEmbedded, nioPosix,
+        ]),
         path: "Tests/Long/fuzz", exclude: ["README.md", "extremes.dict"],
         linkerSettings: [
             .unsafeFlags(["-sanitize=fuzzer,address", "-use-ld=lld", "-Xlinker", "--wrap=moonraft_crc32c"])

@@ -14,6 +14,6 @@ export ETCDCTL_BIN="${ETCDCTL_BIN:-$etcd/etcdctl}"
 tests=(.build-debug/debug/moonraftPackageTests.xctest --testing-library swift-testing --filter)
 
 if [ "${1:-}" = --faults ]; then
-    exec scripts/torture.sh library --seconds "$2" -- "${tests[@]}" MoonraftLibraryTests.FaultRun
+    exec scripts/torture.sh library --seconds "$2" -- "${tests[@]}" Client_MoonraftTests.FaultRun
 fi
-exec "${tests[@]}" "MoonraftLibraryTests.*${1:-}"
+exec "${tests[@]}" "Client_MoonraftTests.*${1:-}"

@@ -19,7 +19,7 @@ status=0
 # second, a hook counts 5,000 keys within its time budget.
 swift test --skip-build --traits Metrics,OpenSSL,Tracing --sanitize=thread --scratch-path .build-tsan --no-parallel \
     --skip aStreamTakesMoreRenewalsThanItHandlesAtOnce --skip SetTests/bundledPlugins \
-    --filter 'Moonraft(Node|API|Peering|PluginRuntime|RemoteSinks|RPC|TLS)Tests' || status=1
+    --filter '^(Core_Node|Core_Peering|EtcdAPI_.*|Lua_.*|Modules_.*|Programs_moonraft|Support_TLS)Tests\.' || status=1
 MOONRAFT_BIN="$PWD/.build-tsan/debug/moonraft" scripts/torture.sh torture --seconds "${1:-120}" || status=1
 
 if compgen -G "$reports/report.*" >/dev/null; then
