@@ -56,7 +56,7 @@ package final class PolicyEngine: Sendable {
     private static let maxReloadAttempts = 5
     /// Identifies this run of the process in audit records.
     package let startID: String
-    private let environment: PluginEnvironment
+    package let environment: PluginEnvironment
     /// The folder of plugins.
     package let directory: String
     private let logger: Logger

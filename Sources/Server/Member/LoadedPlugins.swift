@@ -35,6 +35,7 @@ struct LoadedPlugins {
         environment.secrets = SecretPrefixes(settings.plugins.secretPrefixes)
         environment.idPrefix = PluginEnvironment.idPrefix(ofMember: settings.member.name)
         environment.openSinksOfAllKinds()
+        environment.bundledDirectory = Self.bundledDirectory(settings)
         directory = Self.directory(settings.plugins.directory, base: base)
         self.environment = environment
         let bindings = try PluginBinding.parse(settings.pluginBindings)
@@ -63,9 +64,14 @@ struct LoadedPlugins {
     /// Looks for a relative directory next to the configuration file, then above it, then in the working directory.
     static func directory(_ directory: String, base: String) -> String {
         if directory.hasPrefix("/") { return directory }
-        var candidates = ["\(base)/\(directory)", "\(base)/../\(directory)", directory]
-        if directory == NodeConfiguration().plugins.directory { candidates += bundledDirectories }
+        let candidates = ["\(base)/\(directory)", "\(base)/../\(directory)", directory]
         return candidates.first { FileManager.default.fileExists(atPath: $0) } ?? directory
+    }
+
+    /// Nil if the settings name a directory of their own, which must then have all plugins.
+    static func bundledDirectory(_ settings: NodeConfiguration) -> String? {
+        guard settings.plugins.directory == NodeConfiguration().plugins.directory else { return nil }
+        return bundledDirectories.first { FileManager.default.fileExists(atPath: $0) }
     }
 
     /// Where the bundled plugins are in a build of SwiftPM, in an installation, in an archive or a checkout, and in an

@@ -164,6 +164,7 @@ struct PluginPatternsCommand: ParsableCommand {
         var environment = PluginEnvironment(
             configurationDirectory: base, sinkDirectory: "", extensions: Program.pluginExtensions)
         environment.secrets = SecretPrefixes(settings.plugins.secretPrefixes)
+        environment.bundledDirectory = LoadedPlugins.bundledDirectory(settings)
         guard response.allSatisfy({ $0.contains("=") }) else {
             throw ConfigurationError(message: "--response takes NAME=JSON")
         }

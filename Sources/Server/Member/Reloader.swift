@@ -62,7 +62,7 @@ final class Reloader: Sendable {
                 let root = try TOMLDocument.parse(text: text, file: file)
                 let tables = (root["plugin"]?.array ?? []).compactMap(\.table)
                 let bindings = try PluginBinding.parse(tables)
-                let directories = bindings.map { $0.directory(in: engine.directory) }
+                let directories = bindings.map { $0.directory(in: engine.directory, engine.environment) }
                 tried.withLock { $0 = directories.map { ($0, Self.version(of: $0)) } }
                 // An editor may have just truncated the file, so only an explicit `plugin = []` removes the last policy.
                 guard !bindings.isEmpty || root["plugin"]?.array != nil else {

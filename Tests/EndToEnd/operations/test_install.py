@@ -57,6 +57,22 @@ def test_the_installed_server_finds_its_plugins_from_another_directory_and_throu
     shutil.rmtree(prefix)
 
 
+def test_a_directory_of_own_plugins_hides_only_the_bundled_ones_of_the_same_name(programs, tmp_path):
+    install(programs, "PREFIX=%s/prefix" % tmp_path)
+    home = tmp_path / "home/config"
+    (home / "plugins").mkdir(parents=True)
+    (home / "plugins/guard.lua").write_text('rule.validate("/", function() end)\n')
+    (home / "moonraft.toml").write_text('[[plugin]]\nname = "metrics"\n[[plugin]]\nname = "guard"\n')
+
+    def check(*flags):
+        return run(["env", "-C", home, tmp_path / "prefix/bin/moonraft", "check", "--config", "moonraft.toml", *flags], check=False)
+
+    assert "2 plugins ok" in check().stdout
+    assert "plugins/metrics: No such file" in check("--plugins.folder", home / "plugins").stderr
+    (home / "plugins/metrics.lua").write_text('error("this one is mine")\n')
+    assert "this one is mine" in check().stderr
+
+
 def test_everybody_can_read_an_installation_whatever_the_umask(stand_ins, tmp_path):
     install(stand_ins, "DESTDIR=%s" % tmp_path)
     modes = {path: path.stat().st_mode & 0o777 for path in (tmp_path / "usr").rglob("*")}

@@ -10,6 +10,8 @@ package struct PluginEnvironment: Sendable {
 
     /// The directory of relative paths in configuration keys of type `file`.
     package var configurationDirectory: String
+    /// Has the packages that the directory of plugins lacks; nil if only that one counts.
+    package var bundledDirectory: String?
     /// The directory of the sinks.
     package var sinkDirectory: String
     /// Whether the values of `state` are kept in files, next to the sinks.

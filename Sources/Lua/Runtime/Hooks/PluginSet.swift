@@ -80,7 +80,7 @@ package final class PluginSet: Sendable {
         var packages: [String: (PluginPackage, PluginManifest)] = [:]
         var plugins: [LoadedPlugin] = []
         for binding in bindings {
-            let path = binding.isShared ? "" : binding.directory(in: directory)
+            let path = binding.isShared ? "" : binding.directory(in: directory, environment)
             let old = previous?.plugins.first { $0.id == binding.id }
             let same = binding.isShared ? nil : kept?.plugins.first { $0.id == binding.id }
             var (package, manifest): (PluginPackage, PluginManifest)
@@ -402,5 +402,7 @@ package final class PluginSet: Sendable {
 
 extension PluginBinding {
     /// The directory of the package, for a binding in a member's file.
-    package func directory(in folder: String) -> String { path ?? PluginPackage.path(of: name, in: folder) }
+    package func directory(in folder: String, _ environment: PluginEnvironment) -> String {
+        path ?? PluginPackage.path(of: name, in: folder, or: environment.bundledDirectory)
+    }
 }

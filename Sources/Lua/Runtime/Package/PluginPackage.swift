@@ -130,10 +130,11 @@ package final class PluginPackage: Sendable {
     }
 
     /// The path of the package with a name: its directory, or else its file.
-    package static func path(of name: String, in folder: String) -> String {
-        let directory = "\(folder)/\(name)"
-        return access(directory, F_OK) != 0 && access(directory + luaSuffix, F_OK) == 0
-            ? directory + luaSuffix : directory
+    ///
+    /// - Parameter other: a folder that counts if the first one has neither.
+    package static func path(of name: String, in folder: String, or other: String? = nil) -> String {
+        let paths = [folder, other].compactMap(\.self).flatMap { ["\($0)/\(name)", "\($0)/\(name)\(luaSuffix)"] }
+        return paths.first { access($0, F_OK) == 0 } ?? paths[0]
     }
 
     package func file(_ path: String) -> File? { files.first { $0.path == path } }

@@ -49,7 +49,7 @@ package struct PatternCheck {
             bindings = used.map { $0.enforced(with: package.directory) }
         } else {
             bindings = try PluginBinding.parse(tables).filter { $0.mode != .off && $0.shadowOf == nil }
-                .map { $0.enforced(with: $0.directory(in: folder)) }
+                .map { $0.enforced(with: $0.directory(in: folder, environment)) }
         }
         guard !bindings.isEmpty else { throw PluginError(message: "the file binds no plugin") }
         self.folder = folder

@@ -125,8 +125,8 @@ package struct PluginsSection: SettingsSection {
         "plugins.folder", default: "plugins",
         """
         Directory with one subdirectory for each plugin. A relative path is resolved next to this file, then in \
-        the directory above it, then in the working directory. If there is no directory "plugins", that name means \
-        the bundled plugins.
+        the directory above it, then in the working directory. With the default, a plugin that is not there \
+        is a bundled one.
         """)
     package let auditRule = Setting.choice(
         "plugins.audit-rule", default: PluginEnvironment.defaultAuditRule,
