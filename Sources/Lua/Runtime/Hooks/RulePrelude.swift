@@ -97,7 +97,9 @@ enum RulePrelude {
             if is_rounded(parsed(new.value)) then
               error("the value has a number that encoding would round; edit it with json.set", 0)
             end
-            edit(json.encode(new_json))
+            local is_json, text = pcall(json.encode, new_json)
+            if not is_json then error("the rule has made change.new.json invalid: " .. text, 0) end
+            edit(text)
           elseif is_assigned then
             edit(new_value)
           end
