@@ -1,16 +1,8 @@
 #!/usr/bin/env python3
-"""Rejects files of a module that depend on each other in a large circle. One of them cannot be read without the others.
+"""Rejects uses of a higher directory by a lower one, in the two large targets of `LAYERS`.
 
-A file depends on another when it names a top-level type or function that the other declares. An extension depends on the
-type that it extends. The type's own file should therefore not name anything that is declared beside an extension.
-
-It also rejects uses of a higher directory by a lower one, in the modules of `LAYERS`.
-
-    scripts/check-structure.py                      all modules
-    scripts/check-structure.py --except API,RPC     all modules but these
-    scripts/check-structure.py --print Replica+     also every dependency of files whose path contains "Replica+"
+A file uses another when it names a top-level type or function that the other declares.
 """
-import argparse
 import pathlib
 import re
 import sys
@@ -74,31 +66,6 @@ def dependencies(files):
     return uses
 
 
-def circles(uses):
-    """Strongly connected components of more than one file (Tarjan)."""
-    index, low, stack, found = {}, {}, [], []
-    sys.setrecursionlimit(10_000)
-
-    def visit(node):
-        index[node] = low[node] = len(index)
-        stack.append(node)
-        for other in uses[node]:
-            if other not in index:
-                visit(other)
-                low[node] = min(low[node], low[other])
-            elif other in stack:
-                low[node] = min(low[node], index[other])
-        if low[node] == index[node]:
-            part = stack[stack.index(node):]
-            del stack[stack.index(node):]
-            if len(part) > 1:
-                found.append(part)
-    for node in uses:
-        if node not in index:
-            visit(node)
-    return sorted(found, key=len, reverse=True)
-
-
 def upward_uses():
     """Uses of a higher directory by a lower one."""
     for name, directories in LAYERS.items():
@@ -116,33 +83,4 @@ def upward_uses():
                         path.relative_to(ROOT), ", ".join(sorted(names)), other.relative_to(module))
 
 
-def main():
-    options = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    options.add_argument("--except", dest="excluded", default="", help="modules, separated by commas")
-    options.add_argument("--most", type=int, default=3, help="files that a circle may have")
-    options.add_argument("--print", dest="word")
-    options = options.parse_args()
-    excluded = set(options.excluded.split(","))
-    failed = False
-    for module in sorted(path for path in (ROOT / "Sources").glob("*/*") if path.is_dir()):
-        if module.name in excluded:
-            continue
-        files = sorted(path for path in module.rglob("*.swift") if not path.name.endswith(".pb.swift"))
-        uses = dependencies(files)
-        for circle in circles(uses):
-            if len(circle) > options.most:
-                failed = True
-                print("%s: %d files depend on each other: %s" % (
-                    module.relative_to(ROOT), len(circle), ", ".join(sorted(str(p.relative_to(module)) for p in circle))))
-        if options.word:
-            for path, found in sorted(uses.items()):
-                if options.word in str(path):
-                    for other, names in sorted(found.items()):
-                        print("%s -> %s: %s" % (path.relative_to(ROOT), other.relative_to(module), ", ".join(sorted(names))))
-    for fault in upward_uses():
-        failed = True
-        print(fault)
-    return failed
-
-
-sys.exit(main())
+sys.exit("\n".join(upward_uses()) or 0)

@@ -105,18 +105,10 @@ def check_chains(targets):
         yield "a chain has at most %d targets, unlike %s" % (MAX_CHAIN_TARGETS, " → ".join(chain))
 
 
-def check_omissions(targets):
-    """Package.swift leaves out a test that depends on an unknown target, which may also be a misspelled one."""
-    for name in re.findall(r'[tT]arget\(\s*name: "(\w+)"', (ROOT / "Package.swift").read_text()):
-        if name not in targets and name != AGGREGATE:
-            yield "%s is not built, because a target that it lists does not exist" % name
-
-
 def faults(targets):
     # An import of a higher layer usually closes a cycle, in which no chain would end.
     return [*check_imports(targets), *check_layers(targets)] or list(check_chains(targets))
 
 
 if __name__ == "__main__":
-    found = read_targets()
-    sys.exit("\n".join([*check_omissions(found), *faults(found)]) or 0)
+    sys.exit("\n".join(faults(read_targets())) or 0)

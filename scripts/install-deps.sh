@@ -23,7 +23,7 @@ declare -A libraries=(
     [libcurl4-openssl-dev]=curl/curl.h [libexpat1-dev]=expat.h [libyaml-dev]=yaml.h [liblz4-dev]=lz4.h [g++]=string)
 charts=libjs-dygraphs
 build=("${!libraries[@]}" git ca-certificates $charts)
-smoke=(python3 python3-venv openssl tzdata)
+smoke=(python3 python3-venv openssl tzdata lua-check shellcheck)
 # etcdctl 3.4; etcd and etcdctl 3.5 come from PyPI. PostgreSQL is for the tests with Patroni, tzdata for policies that ask
 # for the time of day, and Chromium with the tools of its certificate store for the console. The libraries are for rsyslog and logrotate.
 test=("${smoke[@]}" etcd-client curl postgresql chromium libnss3-tools libestr0 libfastjson4 protobuf-compiler
@@ -72,7 +72,8 @@ has_header() {
 is_present() {
     [ "$(dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null)" != installed ] || return 0
     case "$1" in
-        git | python3 | openssl | curl) command -v "$1" >/dev/null ;;
+        git | python3 | openssl | curl | shellcheck) command -v "$1" >/dev/null ;;
+        lua-check) command -v luacheck >/dev/null ;;
         python3-venv) python3 -c 'import ensurepip' 2>/dev/null ;;
         ca-certificates) [ -d /etc/ssl/certs ] ;;
         $charts) [ -e /usr/share/javascript/dygraphs/dygraph.min.js ] ;;

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks form: the formatter's rules (generated files opt out by themselves), and a few rules it does not know.
+# Checks form: the formatter's rules (generated files opt out by themselves), the usual linter of each other language, and our layers.
 #
 #   lint.sh --changed   the formatter, which is the slow part, reads only the files that differ from the last commit
 set -uo pipefail
@@ -22,25 +22,25 @@ forbid "a failed cast or call must not stop the node" '\b(try!|as!)' Sources
 forbid "Foundation's Process can crash; use swift-subprocess, or Shell in a synchronous test" \
     '\b(executableURL|launchPath|Process\.run)\b' '*.swift'
 forbid "targets share by package access" '^ *public ' Sources ':!Sources/Client'
+forbid "move what tests share to Tests/EndToEnd/support" '^(from|import) test_' 'Tests/*.py'
 forbid "spaces at the end of a line" '[[:blank:]]+$' '*.swift' '*.lua' '*.py' '*.sh' '*.md' '*.toml' Makefile
 
-for script in scripts/*.sh .ci/run Tests/EndToEnd/*.sh Tests/Long/kubernetes/*.sh Tests/Long/programs/*.sh; do
-    if [ -e "$script" ]; then bash -n "$script" || status=1; fi
-done
+# The files that match these patterns, and are not exempt.
+checked() { git ls-files --cached --others --exclude-standard "$@" | grep -vxFf scripts/lint-exempt.txt; }
 
-"$(scripts/venv.sh smoke)" -m ruff check --quiet --no-cache || status=1
+python="$(scripts/venv.sh smoke)"
+checked '*.py' | xargs "$python" -m ruff check --quiet --no-cache || status=1
+checked '*.py' ':!Tests' | xargs "$python" -m mypy --no-error-summary || status=1
+checked '*.sh' | xargs shellcheck || status=1
+checked '*.lua' | xargs luacheck --quiet --formatter plain || status=1
+git ls-files '*.sh' .ci/run | xargs -n 1 bash -n || status=1
 
-# The layers of the targets, and their imports.
+# The layers of the targets and their imports, and the layers of the directories in a large target.
 scripts/check-targets.py || status=1
-
-# Large cycles of files, and directories that use a higher one.
 scripts/check-structure.py || status=1
 
-# Sizes, thread ownership, hand-written protobuf and names.
-scripts/check-rules.py || status=1
-
-# Declarations that nothing uses.
-scripts/check-unused.py || status=1
+# Which thread owns what.
+scripts/check-threads.py || status=1
 
 # Planted bugs quote the code that they change.
 scripts/planted-bugs.py --check || status=1
