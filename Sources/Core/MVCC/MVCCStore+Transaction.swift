@@ -214,3 +214,10 @@ extension MVCCStore {
         return version.revision
     }
 }
+
+/// An open transaction.
+struct TransactionState {
+    let main: Int64
+    var nextSub: Int64 = 0
+    var session: ReaderSession
+}

@@ -4,6 +4,7 @@
 // lock. The store uses no clocks, tasks or disks. It gets committed records through a `RecordReader` and hands out
 // new records through `freezePending`.
 
+import Glibc
 import MoonraftKVCodec
 import Synchronization
 
@@ -260,5 +261,87 @@ extension MVCCStore {
     /// The total of the live keys in a range. Any thread; takes the same time for every range.
     package func total(key: UnsafeRawBufferPointer, rangeEnd: UnsafeRawBufferPointer) -> LiveTotal {
         reading { index.liveTotal(key, rangeEnd) }
+    }
+}
+
+/// The limits of a store.
+package struct MVCCConfiguration: Sendable {
+    /// The maximum number of keys (or records, for history and hash) read per hold of the read lock.
+    package var rangeChunkKeys = 1_000
+    /// The maximum number of record bytes copied per hold of the read lock.
+    package var rangeChunkBytes = 1 << 20
+    /// The memory in which one range may sort or filter its keys.
+    package var maxSortBytes = 256 << 20
+    /// The quota of the key index. The store only reports its use; it accepts every write.
+    package var indexQuotaBytes = Int.max
+    /// Above this use of the index, a member begins to reject some writes.
+    package var indexSoftQuotaBytes: Int { indexQuotaBytes - indexQuotaBytes / 4 }
+    /// A compaction collects about this many revisions, of 16 bytes each, before it deletes their records.
+    package var obsoleteRecords = 2_000_000
+    /// First and largest size of a chunk in the record buffer. Larger records get their own chunk.
+    package var recordChunkBytes = 16 << 10
+    package var maxRecordChunkBytes = 256 << 10
+    /// Memory for recent records that are already committed to the backend. 0 keeps none.
+    package var recentRecordBytes = 8 << 20
+    /// Largest chunk of index memory. Use a multiple of the huge page size for large stores.
+    package var indexChunkBytes = 2 << 20
+
+    package init() {}
+}
+
+/// Why the store rejected a call.
+package enum MVCCError: Error, Equatable, Sendable {
+    /// The revision is below the compaction revision, or a compaction requests a revision that has been compacted
+    /// already.
+    case compacted(compactRevision: Int64)
+    /// The revision has not happened yet.
+    case futureRevision(current: Int64)
+    /// Data from another cluster is being imported and cannot be read yet.
+    case sealed
+    /// A range needs more memory to sort its keys than `MVCCConfiguration.maxSortBytes`.
+    case sortTooLarge(limit: Int)
+    /// A stored record fails its checksum, is missing, or cannot be decoded.
+    case corruptRecord(Revision)
+}
+
+// The store's only lock: many readers or one writer. Writers have priority, so a stream of reads never blocks the
+// replica.
+
+/// A pthread reader-writer lock that prefers writers. Not recursive.
+final class StoreLock: Sendable {
+    // Unsafe: the pointer is set once, and pthread synchronizes its memory.
+    private nonisolated(unsafe) let handle: UnsafeMutablePointer<pthread_rwlock_t>
+
+    init() {
+        handle = .allocate(capacity: 1)
+        var attributes = pthread_rwlockattr_t()
+        var status = pthread_rwlockattr_init(&attributes)
+        precondition(status == 0, "pthread_rwlockattr_init: \(status)")
+        status = pthread_rwlockattr_setkind_np(
+            &attributes, Int32(PTHREAD_RWLOCK_PREFER_WRITER_NONRECURSIVE_NP))
+        precondition(status == 0, "pthread_rwlockattr_setkind_np: \(status)")
+        status = pthread_rwlock_init(handle, &attributes)
+        precondition(status == 0, "pthread_rwlock_init: \(status)")
+        pthread_rwlockattr_destroy(&attributes)
+    }
+
+    deinit {
+        pthread_rwlock_destroy(handle)
+        handle.deallocate()
+    }
+
+    @inline(__always) func lockForReading() {
+        let status = pthread_rwlock_rdlock(handle)
+        precondition(status == 0, "pthread_rwlock_rdlock: \(status)")
+    }
+
+    @inline(__always) func lockForWriting() {
+        let status = pthread_rwlock_wrlock(handle)
+        precondition(status == 0, "pthread_rwlock_wrlock: \(status)")
+    }
+
+    @inline(__always) func unlock() {
+        let status = pthread_rwlock_unlock(handle)
+        precondition(status == 0, "pthread_rwlock_unlock: \(status)")
     }
 }

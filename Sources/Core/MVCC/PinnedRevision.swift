@@ -1,4 +1,5 @@
 import MoonraftKVCodec
+import Synchronization
 
 /// A revision whose events are read in parts. A compaction leaves them and their previous values alone until this object is
 /// released, so they can be measured first and sent later. The position of an event is its sub-revision.
@@ -102,4 +103,26 @@ package final class PinnedRevision {
     func checkEpoch() throws(MVCCError) {
         guard store.epoch == epoch else { throw .compacted(compactRevision: store.compactRevision) }
     }
+}
+
+// The revisions that running reads still need. A long read releases the lock between chunks; its pin stops
+// compaction from removing the records that it has not read yet.
+
+/// Pinned revisions. Reads take pins under the read lock, and compaction checks them under the write lock. It therefore
+/// sees every pin that was taken before.
+final class ReaderPins: Sendable {
+    /// The number of reads for each revision.
+    private let counts = Mutex<[Int64: Int]>([:])
+
+    func pin(_ revision: Int64) { counts.withLock { $0[revision, default: 0] += 1 } }
+
+    func unpin(_ revision: Int64) {
+        counts.withLock { counts in
+            guard let count = counts[revision] else { preconditionFailure("revision \(revision) is not pinned") }
+            counts[revision] = count > 1 ? count - 1 : nil
+        }
+    }
+
+    /// The lowest pinned revision; `Int64.max` if there is none.
+    var oldest: Int64 { counts.withLock { $0.keys.min() ?? .max } }
 }

@@ -3,6 +3,8 @@
 
 import MoonraftBase
 import MoonraftCryptography
+import MoonraftDNS
+import MoonraftText
 
 /// The ids of a cluster's initial members.
 package enum Identity {
@@ -31,5 +33,16 @@ package enum Identity {
 
     private static func firstEightBytes(_ bytes: [UInt8]) -> UInt64 {
         HashFunction.sha1.hash(bytes).bytes.prefix(8).reduce(0) { $0 << 8 | UInt64($1) }
+    }
+}
+
+extension EndpointURL {
+    /// Whether one of the URLs leads to the same place, however its host is spelled.
+    package func isAmong(_ urls: [EndpointURL], _ names: NameService) -> Bool {
+        urls.contains(self)
+            || urls.contains {
+                $0.scheme == scheme && $0.port == port
+                    && !names.addresses($0.host).isDisjoint(with: names.addresses(host))
+            }
     }
 }

@@ -1,3 +1,4 @@
+import CMoonraftSupport
 import MoonraftBase
 import MoonraftDNS
 import MoonraftMVCC
@@ -56,4 +57,18 @@ package struct NodeOptions: Sendable {
 package enum FormedPlace: Sendable {
     case founder(clusterID: UInt64, memberID: MemberID)
     case learner(clusterID: UInt64, memberID: MemberID, members: [Member])
+}
+
+// The versions that this node reports.
+
+/// Versions shown to clients and operators.
+package enum ProductVersion {
+    /// Moonraft's own version.
+    package static let moonraft = MOONRAFT_VERSION
+    /// The etcd release whose API this node implements. Clients decide by it which calls they may make.
+    package static let server = "3.7.1"
+    package static let cluster = "3.7.0"
+    package static let storage = "3.7.0"
+    /// The page `/version`.
+    package static let json = #"{"etcdserver":"\#(server)","etcdcluster":"\#(cluster)","storage":"\#(storage)"}"#
 }

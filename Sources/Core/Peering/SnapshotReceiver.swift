@@ -1,5 +1,5 @@
 // Receives one snapshot into a file. The disk thread makes the file durable before the sender gets its response.
-// If the transfer is interrupted, the file stays for the next one (SnapshotBlock.swift).
+// If the transfer is interrupted, the file stays for the next one (SnapshotTransferFiles.swift).
 
 import MoonraftBase
 import MoonraftRaftCore

@@ -96,3 +96,41 @@ package struct RaftConfiguration: Sendable, Equatable {
         return nil
     }
 }
+
+extension RaftConfiguration {
+    /// The last entry that the limits on the number of retained entries let `RaftCore.compactLog` delete.
+    ///
+    /// - Parameter followers: nil if this member does not know how far the others are.
+    func compactionTarget(upTo limit: LogIndex, keepingFrom wanted: LogIndex?, followers: [Progress]?) -> LogIndex {
+        func back(_ count: Int) -> LogIndex { limit - min(limit, UInt64(count)) }
+        var target = back(maxRetainedEntries)
+        if let followers {
+            var slowest = LogIndex.max
+            var slowestActive = LogIndex.max
+            for peer in followers where peer.id != id {
+                slowest = min(slowest, peer.match)
+                if peer.isRecentlyActive { slowestActive = min(slowestActive, peer.reach) }
+            }
+            target = min(target, max(slowestActive, back(maxCatchUpEntries)))
+            // Entries that every member has are no longer needed.
+            target = max(target, min(limit, slowest))
+        }
+        if let wanted {
+            // Tiny entries take much more memory than their bytes.
+            let maxWanted = maxRetainedBytes / (4 * MemoryLayout<Entry>.stride)
+            target = min(target, max(wanted - min(wanted, 1), back(maxWanted)))
+        }
+        return target
+    }
+}
+
+/// How a leader trades messages for latency. Every choice is safe, and the host may change it at any time.
+package struct ReplicationPolicy: Sendable {
+    /// Whether new entries wait until the earlier ones are committed. They then share one message to each member and
+    /// one sync there, but take up to one commit longer.
+    package var gathersEntries = false
+    /// Whether followers may commit before the leader (RaftCore+CommitOffers.swift). Reads then wait for these entries.
+    package var offersCommits = false
+    /// Whether a heartbeat round for reads may begin while another is in flight.
+    package var overlapsReadRounds = false
+}

@@ -222,3 +222,80 @@ extension RaftCore {
         randomizedElectionTicks = Int.random(in: ticks..<ticks * 2, using: &random)
     }
 }
+
+/// Why an election is started.
+enum CampaignKind: Sendable {
+    /// Ask for votes first, without raising the term.
+    case preVote
+    case vote
+    /// The leader requested it, or a majority suspects the leader. Members in contact with the leader vote as well.
+    case transfer
+}
+
+/// A member's attempt to become the leader. It starts afresh with each role and each term.
+struct Election: Sendable {
+    private var votes: [(id: MemberID, isGranted: Bool)] = []
+    /// An election to start once the committed membership changes have been applied.
+    var postponedCampaign: CampaignKind?
+    /// Set only on a follower that knows a leader.
+    var suspicion: Suspicion?
+
+    /// Counts the first response of each voter.
+    mutating func record(vote isGranted: Bool, of voter: MemberID, in confState: ConfState) -> Quorum.Outcome {
+        if !votes.contains(where: { $0.id == voter }) { votes.append((voter, isGranted)) }
+        return Quorum.outcome(confState) { voter in votes.first { $0.id == voter }?.isGranted }
+    }
+}
+
+/// Lengthens the election timeout of a member without a leader while votes are slow.
+///
+/// An election needs two syncs in a row: the candidate's and the voter's. If they take longer than the timeout, each election
+/// is abandoned for the next one. Only evidence of slow votes counts. Silence does not, so an election after a partition is
+/// as quick as any other.
+struct ElectionBackoff: Sendable {
+    /// With the default timeouts, a disk that needs more than this cannot complete a request in time either.
+    static let maxFactor = 8
+
+    /// How long this member has waited for its disk in `syncTerm`. The other disks are probably alike.
+    private var syncTicks = 0
+    private var syncTerm: Term = 0
+    /// Doubles with each election that this member has abandoned too early. `lateTerm` is the last of them.
+    private var lateFactor = 1
+    private var lateTerm: Term = 0
+
+    /// Counts a tick in which this member's term or vote was not durable.
+    mutating func waitedForDisk(in term: Term) {
+        syncTicks = term == syncTerm ? syncTicks + 1 : 1
+        syncTerm = term
+    }
+
+    /// Records a response to the election of `term`, which this member has already abandoned.
+    mutating func receivedLateVote(of term: Term) {
+        guard term > lateTerm else { return }
+        lateTerm = term
+        lateFactor = min(lateFactor * 2, Self.maxFactor)
+    }
+
+    /// The factor for the timeout in `term`. It allows for two syncs, because a voter's disk may be busy with an earlier one.
+    func factor(in term: Term, electionTicks: Int) -> Int {
+        let syncFactor = term == syncTerm ? 1 + 2 * syncTicks / electionTicks : 1
+        return min(max(syncFactor, lateFactor), Self.maxFactor)
+    }
+}
+
+/// Raft's own random numbers: SplitMix64 (Steele, Lea, Flood 2014) with one word of state.
+///
+/// It is a stored value, so a core with the same seed and the same inputs repeats exactly.
+struct SeededGenerator: RandomNumberGenerator, Sendable {
+    private var state: UInt64
+
+    init(seed: UInt64) { state = seed }
+
+    mutating func next() -> UInt64 {
+        state &+= 0x9E37_79B9_7F4A_7C15
+        var word = state
+        word = (word ^ (word >> 30)) &* 0xBF58_476D_1CE4_E5B9
+        word = (word ^ (word >> 27)) &* 0x94D0_49BB_1331_11EB
+        return word ^ (word >> 31)
+    }
+}

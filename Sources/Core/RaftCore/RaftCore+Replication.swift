@@ -234,3 +234,124 @@ extension RaftCore {
         sendWhenDurable(.appendResponse(response), to: leader, term: term)
     }
 }
+
+// Lets a member with a slow disk keep up with the others (docs/internals/replication.md, "A slow disk").
+//
+// A committed entry is durable on a quorum, so a member may apply it before its own sync has ended. A follower's responses
+// still wait for that sync, so two notices do their other work. Neither counts towards a quorum.
+//
+// After a crash, a member can lack entries that it has served. It has not acknowledged them to the leader, so it is
+// only behind. Its earlier Hello messages named committed entries, which contradict no log of its lineage. A change
+// feed repeats those events, and the archive is compared with the log only after a read index.
+//
+// A follower's late acknowledgements would still hold back its commit index and its next entries. So the leader tells
+// it what is `committed`, and the follower reports what it has `received`. The follower accepts a commit index only if
+// its entry there has the leader's term, which proves that the logs match. A lost notice only costs time.
+
+extension RaftCore {
+    /// Lets `Ready.committed` run ahead of this member's disk, by at most `maxInflightBytes`, and up to the first membership
+    /// change. The host must keep the effects of an entry off its disk until `log.stableIndex` has reached it.
+    package mutating func applyEarly(while isAllowed: (Entry) -> Bool) {
+        durability.earlyApply.extend(
+            through: commitIndex, of: log, maxBytes: configuration.maxInflightBytes, while: isAllowed)
+    }
+
+    /// Handles a commit index that the leader has sent without knowing whether this log has the entry. An entry of the leader's
+    /// term proves that the logs match up to there.
+    mutating func handleCommitted(index: LogIndex, from sender: MemberID) {
+        if sender == leader, log.term(at: index) == term { raiseCommit(to: index) }
+    }
+
+    /// Tells the leader how far its appends have arrived, if many of them wait for the disk.
+    mutating func reportReceived(index: LogIndex, to leader: MemberID) {
+        let isDue = durability.countAppend(
+            noticeInterval: configuration.maxInflightMessages / 4, maxHeld: configuration.maxHeldMessages)
+        if isDue { sendNow(.received(index: index), to: leader, term: term) }
+    }
+
+    mutating func handleReceived(index: LogIndex, from peer: MemberID) {
+        guard role == .leader, let position = position(of: peer) else { return }
+        progress[position].received(through: index)
+        outbox.isReplicationDue = true
+    }
+}
+
+// Installing a snapshot (thesis, chapter 5). The log restarts after it, and the snapshot brings its membership.
+
+extension RaftCore {
+    /// Records that the state machine now holds `snapshot`, which was handed out in a `PersistBatch`.
+    package mutating func installed(snapshot: SnapshotMetadata) {
+        precondition(
+            pendingInstall == snapshot,
+            "installed \(snapshot.index), pending \(String(describing: pendingInstall?.index))")
+        pendingInstall = nil
+        isHalted = false
+        appliedIndex = snapshot.index
+        deliveredIndex = snapshot.index
+    }
+
+    /// The snapshot that the host is installing; nil when there is none.
+    package var snapshotBeingInstalled: SnapshotMetadata? { pendingInstall }
+
+    /// Whether this member leads and some member needs a snapshot.
+    package var isSendingSnapshots: Bool { role == .leader && progress.contains(where: \.needsSnapshot) }
+
+    /// Whether this leader cannot bring `member` up to date from its log.
+    package func needsSnapshot(_ member: MemberID) -> Bool { progress.contains { $0.id == member && $0.needsSnapshot } }
+
+    /// The voters that need a snapshot, if the other voters that respond are no quorum.
+    ///
+    /// - Parameter isWorking: false for a member that the host knows to be of no help.
+    package func awaitedSnapshots(isWorking: (MemberID) -> Bool) -> [MemberID] {
+        guard role == .leader else { return [] }
+        let others = Quorum.outcome(confState) { voter in
+            voter == id
+                || isWorking(voter) && progress.contains { $0.id == voter && $0.isRecentlyActive && !$0.needsSnapshot }
+        }
+        return others == .won ? [] : progress.filter { $0.needsSnapshot && confState.isVoter($0.id) }.map(\.id)
+    }
+
+    /// Members with a snapshot transfer in progress during which half of the log retention limit has been used up. If
+    /// the other half is used up as well, the snapshot is outdated on arrival and another one must be sent.
+    package var pressedSnapshots: [MemberID] {
+        guard role == .leader else { return [] }
+        return progress.compactMap { peer in
+            guard case .snapshot(let pending) = peer.state, pending < lastIndex else { return nil }
+            let isPressed =
+                lastIndex - pending > UInt64(configuration.maxCatchUpEntries) / 2
+                || log.holdsMore(than: configuration.maxRetainedBytes / 2, after: pending)
+            return isPressed ? peer.id : nil
+        }
+    }
+
+    /// Accepts the leader's snapshot, unless the log already has all of its entries.
+    mutating func acceptSnapshot(_ snapshot: SnapshotMetadata) throws(StepError) {
+        guard let leader else { return }
+        try checkAgreesWithCommitted(index: snapshot.index, term: snapshot.term)
+        if repairs(snapshot) {
+            beginRepair(with: snapshot)
+            return respond(.accepted(match: snapshot.index), to: leader)
+        }
+        guard snapshot.index > commitIndex else {
+            let match = provenMatch(compared: snapshot.index, leaderCommit: snapshot.index)
+            return respond(.accepted(match: match), to: leader)
+        }
+        if log.term(at: snapshot.index) == snapshot.term {
+            // The log has all of these entries. The message only says that they are committed.
+            raiseCommit(to: snapshot.index)
+            return respond(.accepted(match: snapshot.index), to: leader)
+        }
+        guard snapshot.confState.contains(id) else { throw .notInSnapshot }
+        // Only one at a time. Drop this one; the leader continues with the response to the first.
+        guard pendingInstall == nil else { return }
+        durability.overwritten(from: commitIndex + 1)
+        log.reset(index: snapshot.index, term: snapshot.term, committed: commitIndex)
+        durability.snapshot = snapshot
+        pendingInstall = snapshot
+        commitIndex = snapshot.index
+        confState = snapshot.confState
+        unappliedConfigChanges = []
+        rebuildProgress()
+        respond(.accepted(match: snapshot.index), to: leader)
+    }
+}

@@ -184,3 +184,143 @@ extension Replica {
         if hasLeft { membership.removalApplied(now: ticker.lastTick) }
     }
 }
+
+// A consumer outside the replica can read the applied entries, and apply them again to a copy of the state.
+
+extension Replica {
+    func appliedLog(from index: LogIndex) -> AppliedLog {
+        AppliedLog(
+            entries: raft.log.entries(from: max(index, raft.log.firstIndex), through: machine.appliedIndex),
+            index: machine.appliedIndex, revision: machine.store.currentRevision, runningHash: machine.runningHash,
+            times: machine.times, forkIndex: machine.lineage.forkIndex, compactedIndex: backend.compactedIndex)
+    }
+
+    func compactLog(through index: LogIndex) {
+        let before = raft.log.snapshotIndex
+        raft.compactLog(through: index, keepingFrom: backend.consumedIndex)
+        if raft.log.snapshotIndex > before { backend.logCompacted(through: raft.log.snapshotIndex) }
+    }
+}
+
+extension StateMachine {
+    /// Applies a committed entry without Raft, so ``confState`` stays as it is. The caller must hold `store.beginBatch()`.
+    package func replay(_ entry: Entry) -> ApplyResult {
+        switch entry.kind {
+        case .normal:
+            // The lease clock only decides what a leader proposes.
+            let now = LeaseTime(milliseconds: 0)
+            return apply(index: entry.index, term: entry.term, data: entry.data, now: now, isAwaited: false)
+        case .configChange:
+            return applyMembership(LoggedChange(entry).changes, index: entry.index, term: entry.term)
+        }
+    }
+}
+
+// What a leader reports about its followers: how far each one is behind, in entries and in time, and whether
+// heartbeats were sent late.
+
+extension Replica {
+    /// Runs at each tick.
+    func noteLag(_ now: Instant) {
+        let followers = raft.role == .leader && raft.progress.count > 1 ? raft.progress.filter { $0.id != raft.id } : []
+        let positions = followers.map { (member: $0.id, index: $0.reported) }
+        if let lag = leaderState.updateLag(of: positions, lastIndex: raft.lastIndex, now: now) {
+            effects.followerLag = lag
+        }
+    }
+
+    /// Counts the heartbeats of this tick as late if it comes more than two intervals after the last one, as etcd
+    /// does (server/etcdserver/raft.go, contention.TimeoutDetector). The followers may already be about to elect
+    /// another leader.
+    func countLateHeartbeats(_ pause: Duration) {
+        guard raft.role == .leader, pause > configuration.tickInterval * 2 else { return }
+        statistics.lateHeartbeats &+= UInt64(raft.progress.count - 1)
+    }
+}
+
+extension Progress {
+    /// The end of the member's log as it last reported it. Before its first response in a term this is the leader's
+    /// guess, because 0 would look like a member that has lost everything.
+    fileprivate var reported: LogIndex { match == 0 && state == .probe ? next - 1 : match }
+}
+
+// Turns the outcome of each kind of request into an effect.
+
+extension Replica {
+    func respond(toProposal waiter: any ResponseWaiter<AppliedProposal>, _ response: Result<AppliedProposal, NodeError>)
+    {
+        // A cast alone would be a slow call into the runtime for every write.
+        if type(of: waiter as AnyObject) == RenewalAfterCheckpoint.self, let renewal = waiter as? RenewalAfterCheckpoint
+        {
+            return renewalCheckpointed(renewal, response)
+        }
+        effects.responses.append(.proposal(waiter, response))
+    }
+
+    func respond(toRead waiter: any ResponseWaiter<Term>, _ response: Result<Term, NodeError>) {
+        effects.responses.append(.read(waiter, response))
+    }
+
+    func respond<Value: Sendable>(_ waiter: any ResponseWaiter<Value>, _ response: Result<Value, NodeError>) {
+        effects.responses.append(PendingResponse(response, for: waiter))
+    }
+
+    /// Responds to a local client, or to the member that forwarded the request.
+    func respond<Value>(_ requester: RequestOrigin<Value>, _ value: Value, as body: (Value) -> PeerResponse.Body) {
+        respond(requester, local: .success(value), peer: body(value))
+    }
+
+    private func respond<Value>(
+        _ requester: RequestOrigin<Value>, local response: Result<Value, NodeError>, peer body: PeerResponse.Body
+    ) {
+        switch requester {
+        case .local(let waiter): respond(waiter, response)
+        case .peer(let peer, let run, let number):
+            effects.messages.append(
+                .response(PeerResponse(from: raft.id, to: peer, run: run, number: number, count: 1, body: body)))
+        }
+    }
+
+    func complete(_ request: CommitWaiter) {
+        switch request {
+        case .commit(let waiter): respond(waiter, .success(()))
+        case .compaction(let waiter, let applied): respond(toProposal: waiter, .success(applied))
+        }
+    }
+
+    // MARK: Rejections
+
+    func reject<Value>(_ requester: RequestOrigin<Value>, _ error: NodeError) {
+        respond(requester, local: .failure(error), peer: .rejected(error))
+    }
+
+    func reject(_ query: LeaderQuery, _ error: NodeError) {
+        switch query {
+        case .renew(_, let requester): reject(requester, error)
+        case .timeToLive(_, _, let requester): reject(requester, error)
+        }
+    }
+
+    func reject(_ request: ConfirmableRequest, _ error: NodeError) {
+        switch request.kind {
+        case .read(let waiter): respond(toRead: waiter, .failure(error))
+        case .query(let query): reject(query, error)
+        }
+    }
+
+    func reject(_ request: WaitingRequest, _ error: NodeError) {
+        switch request {
+        case .proposal(let queued): reject([queued], error)
+        case .read(let waiter, _): respond(toRead: waiter, .failure(error))
+        case .query(let query, _): reject(query, error)
+        case .changes(_, let waiter, _): respond(waiter, .failure(error))
+        }
+    }
+
+    func reject(_ request: CommitWaiter, _ error: NodeError) {
+        switch request {
+        case .commit(let waiter): respond(waiter, .failure(error))
+        case .compaction(let waiter, _): respond(toProposal: waiter, .failure(error))
+        }
+    }
+}

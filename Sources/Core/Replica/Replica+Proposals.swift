@@ -198,3 +198,198 @@ extension Replica {
         }
     }
 }
+
+// The leader handles the requests that followers forward. Replica+Proposals.swift has the follower's side.
+
+extension Replica {
+    /// Handles a follower's request. The leader accepts each request number of a run at most once.
+    func handle(_ request: PeerRequest, now: Instant) {
+        switch forwarded.receive(request, term: raft.term, isLeader: raft.role == .leader) {
+        case .accept: serve(request, now: now)
+        case .reject: reject(request, .leaderChanged)
+        case .rejectAndEndTerm:
+            reject(request, .leaderChanged)
+            endTerm()
+        case .ignore: break
+        }
+    }
+
+    /// Starts a new term without an election timeout. If no follower can take over now, the repeated request tries again.
+    private func endTerm() {
+        if isSoleVoter {
+            raft.resign(to: nil)
+            raft.campaign()
+        } else if !handOver(.tooManyRuns) {
+            return
+        }
+        let reason = "other members have restarted \(configuration.maxKnownRuns) times during it"
+        effects.logEvents.append(.note(.warning, "this leader ends its term, because \(reason)"))
+    }
+
+    private func serve(_ request: PeerRequest, now: Instant) {
+        func origin<Value>() -> RequestOrigin<Value> { .peer(request.from, run: request.run, number: request.number) }
+        switch request.body {
+        case .propose(let entries): proposeForwarded(entries, of: request, now: now)
+        case .changeMembership(let bytes):
+            guard let changes = ChangeList(decoding: bytes) else {
+                return reject(request, .unhealthyCluster)
+            }
+            changeMembership(changes.changes, origin(), since: now)
+        case .renewLease(let id): serve(.renew(id, origin()), of: request.from, now: now)
+        case .leaseTimeToLive(let id, let withKeys):
+            serve(.timeToLive(id, withKeys: withKeys, origin()), of: request.from, now: now)
+        }
+    }
+
+    private func proposeForwarded(_ entries: [[UInt8]], of request: PeerRequest, now: Instant) {
+        guard request.hasRightTags else {
+            effects.warnings.append("member \(request.from) forwarded a command with a wrong tag")
+            return reject(request, .requestTooLarge)
+        }
+        // The sender proposes them again, and rejects them itself once it knows as much as this leader.
+        guard entries.allSatisfy({ rejection(of: $0) == nil }) else {
+            return reject(request, .leaderChanged)
+        }
+        guard !backend.schedule.isBacklogFull else {
+            return reject(request, .tooManyRequests)
+        }
+        let space = findSpace(for: entries, now: now)
+        do throws(ProposalError) {
+            let admitted = space.admitted(of: entries)
+            if !admitted.isEmpty { _ = try clock.propose(admitted, to: &raft, machine) }
+            leaderState.quotaLedger.charge(space.cost, through: raft.lastIndex)
+            effects.messages += request.rejections(of: space.postponed, space.isDiskFull ? .diskFull : .leaderChanged)
+        } catch {
+            switch error {
+            case .notLeader, .transferring:
+                reject(request, .leaderChanged)
+            case .payloadTooLarge, .emptyPayload:
+                reject(request, .requestTooLarge)
+            case .uncommittedFull, .configChangePending, .notCommittedInTerm, .configChangeRejected:
+                reject(request, .tooManyRequests)
+            }
+        }
+    }
+
+    private func reject(_ request: PeerRequest, _ error: NodeError) {
+        effects.messages.append(request.rejection(skipping: 0, count: request.count, error))
+    }
+}
+
+extension PeerRequest {
+    fileprivate var hasRightTags: Bool {
+        guard case .propose(let entries) = body else { return true }
+        return entries.indices.allSatisfy {
+            EntryTag(command: entries[$0]) == EntryTag(run: run, number: number + UInt64($0))
+        }
+    }
+
+    /// Returns commands to their member, with one response for each run of ascending `positions`. After `leaderChanged`
+    /// a member of any version proposes a command again at its next tick.
+    fileprivate func rejections(of positions: [Int], _ error: NodeError) -> [PeerMessage] {
+        var messages: [PeerMessage] = []
+        var start = 0
+        for end in positions.indices where end + 1 == positions.count || positions[end + 1] != positions[end] + 1 {
+            messages.append(rejection(skipping: UInt64(positions[start]), count: UInt64(end + 1 - start), error))
+            start = end + 1
+        }
+        return messages
+    }
+
+    fileprivate func rejection(skipping: UInt64, count: UInt64, _ error: NodeError) -> PeerMessage {
+        .response(
+            PeerResponse(from: to, to: from, run: run, number: number + skipping, count: count, body: .rejected(error)))
+    }
+}
+
+// The leader keeps the writes of all members within its quotas for the database and the key index, and within its disk.
+//
+// The member that receives a write checks the quota, but it does not see the unfinished writes of other members, and it
+// may lag behind. Only the leader sees them all. It postpones a write that might not fit: the write returns to its
+// member and is proposed again at the next tick. If the database is really full, the leader appends the NOSPACE alarm
+// first, and every member rejects the write at apply. So the quota decides what enters the log, never how it is applied.
+//
+// The leader's limit is a sixteenth above its own quota. It counts the measured size of its database, and twice the
+// cost of the writes that it has not measured yet, because pages are not always full. If a write might not fit, it
+// commits its database to measure it. Commands that need no space do not wait, and a postponed write reserves none.
+
+extension Replica {
+    /// Decides which commands the leader may append now. Appends the alarm if the database or the key index is full.
+    func findSpace(for entries: some Sequence<[UInt8]>, now: Instant) -> SpaceDecision {
+        var decision = SpaceDecision(isDiskFull: backend.disk.rejectsWrites)
+        // A full index leaves no space, whatever the size of the database.
+        let quota = machine.store.isIndexFull ? 0 : machine.configuration.effectiveQuotaBytes
+        if quota == nil, backend.disk.room.bytes == DiskRoom.maxBytes, !decision.isDiskFull { return decision }
+        if leaderState.quotaLedger.term != raft.term { leaderState.quotaLedger = QuotaLedger(raft, machine) }
+        leaderState.quotaLedger.release(through: machine.appliedIndex)
+        var budget = QuotaBudget(
+            quotaBytes: quota, measuredBytes: machine.storageBytes,
+            unmeasuredBytes: Int64(pendingBytes) + leaderState.quotaLedger.unappliedCost, isCompacting: isCompacting,
+            disk: backend.disk)
+        // Behind an alarm, writes need no space: they fail at apply.
+        var isBehindAlarm = machine.hasNoSpaceAlarm
+        for (position, entry) in entries.enumerated() {
+            let cost = QuotaCost.entry(entry, store: machine.store)
+            if cost == 0, !backend.disk.claimLog(bytes: entry.count) {
+                // A delete is never rejected for a full disk. Puts of this batch get their error at the next attempt.
+                decision.isDiskFull = false
+                decision.postponed.append(position)
+                continue
+            }
+            let verdict = isBehindAlarm ? .fits : budget.claim(cost)
+            if verdict == .full {
+                let alarm = Command.alarm(.activate, member: raft.id, type: .noSpace, origin: .core)
+                isBehindAlarm = proposeOwn([alarm], now: now)
+            }
+            if verdict == .fits || isBehindAlarm {
+                decision.cost += cost
+            } else {
+                decision.postponed.append(position)
+            }
+        }
+        // A commit replaces the estimate by a measurement, so do not wait for the batch interval.
+        if !decision.postponed.isEmpty { backend.schedule.requestCommit() }
+        return decision
+    }
+
+    /// Runs at each tick.
+    func relieveDisk() {
+        announce { [isFull = backend.disk.room.isFull] in $0.isDiskFull = isFull }
+        if !awaitsSnapshot, let release = backend.disk.takeRelease() { effects.release = release }
+        backend.disk.review(raft, participation, liveness)
+    }
+
+    package var expectsCompaction: Bool { isCompacting || backend.canCompactForQuota(machine) }
+
+    var exhaustedStorage: StorageUse? { .exhausted(of: machine, pendingBytes: pendingBytes) }
+}
+
+extension StorageUse {
+    /// For the log.
+    var summary: String {
+        isIndex
+            ? "the key index uses \(bytes) bytes, and limits writes above \(quota)"
+            : "the database uses \(bytes) bytes of its quota of \(quota)"
+    }
+
+    /// The use of the database or of the key index, whichever is nearer to rejecting writes.
+    static func scarcest(of machine: StateMachine) -> StorageUse {
+        let store = machine.store
+        let index = StorageUse(
+            bytes: Int64(store.indexQuotaUse), quota: Int64(store.configuration.indexSoftQuotaBytes), isIndex: true)
+        guard let quota = machine.configuration.effectiveQuotaBytes else { return index }
+        let database = StorageUse(bytes: machine.storageBytes, quota: quota)
+        return index.fraction > database.fraction ? index : database
+    }
+
+    /// What has caused a NOSPACE alarm of this member; nil if it has no quota.
+    static func exhausted(of machine: StateMachine, pendingBytes: Int) -> StorageUse? {
+        let store = machine.store
+        if store.isIndexFull || store.isIndexFullOfTombstones {
+            return StorageUse(
+                bytes: Int64(store.indexQuotaUse), quota: Int64(store.configuration.indexQuotaBytes), isIndex: true)
+        }
+        let bytes = machine.storageBytes &+ Int64(pendingBytes)
+        return machine.configuration.effectiveQuotaBytes.map { StorageUse(bytes: bytes, quota: $0) }
+    }
+}

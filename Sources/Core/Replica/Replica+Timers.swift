@@ -142,3 +142,82 @@ extension Replica {
         for waiter in backend.schedule.takeAllWaiters() { reject(waiter, error) }
     }
 }
+
+// The leader's work on leases: it revokes expired leases and records the remaining time of the others in the log.
+//
+// The number of revocations in progress is limited. When some have been applied, the next ones are proposed at once.
+// The number of leases that can expire per second therefore depends on the log's speed, not on the heartbeat interval.
+
+extension Replica {
+    /// Whether this member may expire leases now. Nothing can be proposed during a leadership transfer, and only a
+    /// member that serves clients gets their renewals.
+    private var tendsLeases: Bool {
+        raft.role == .leader && hasAppliedInTerm && raft.transferTarget == nil && serving == .yes
+    }
+
+    /// Starts to count the time of all leases on this leader.
+    func takeOverLeases(_ now: Instant) {
+        // If there are other voters, another leader may have renewed leases until a moment ago.
+        let extend = raft.confState.voters.count > 1 ? configuration.electionTimeout : .zero
+        machine.promote(now: leases.time(at: now), extendMilliseconds: extend.wholeMilliseconds)
+    }
+
+    /// Does the lease work that is due and schedules the next turn.
+    func checkLeases(now: Instant) {
+        let time = leases.time(at: now)
+        guard tendsLeases else { return leases.wake(at: nil, now: now) }
+        revokeExpiredLeases(now: now)
+        machine.checkpointLeases(now: time) { proposeOwn([$0], now: now) }
+        leases.wake(at: machine.nextLeaseDeadline, now: now)
+    }
+
+    /// Proposes revocations, up to the limit of those in progress.
+    func revokeExpiredLeases(now: Instant) {
+        guard tendsLeases else { return }
+        let time = leases.time(at: now)
+        let horizon = leaderState.expiryHorizon.advance(to: time, raft)
+        let expired = machine.expiredLeases(now: time, dueBy: horizon, max: LeaseSchedule.maxExpiredLeases)
+        if !expired.isEmpty { expire(expired, areContested: false, now: now) }
+    }
+
+    private func expire(_ ids: [Int64], areContested: Bool, now: Instant) {
+        let expiry = leases.planExpiry(of: ids, areContested: areContested, in: machine, now: now)
+        effects.expiredLeases += expiry.scripted
+        proposeOwn(expiry.entries, now: now)
+    }
+
+    /// Plans again for the leases whose revocations have met other keys or other plugins than expected.
+    func expireContestedLeases(now: Instant) {
+        let contested = leases.takeContested()
+        if tendsLeases { expire(contested, areContested: true, now: now) }
+    }
+}
+
+// The leader's part in an activation of plugins: it ends the activation when all members have responded. A member that
+// cannot be reached does not block it, and loads the set when it returns.
+
+extension Replica {
+    /// Runs at each tick of a leader.
+    func watchActivation(_ now: Instant) {
+        guard let pending = machine.plugins.pending else { return leaderState.activationEnded() }
+        let silent = machine.members.map(\.id).filter { !pending.agreed.contains($0) }
+        let absent = silent.filter { !isPresent($0, now) }
+        switch leaderState.concludeActivation(pending.id, silent: silent, absent: absent, configuration, now: now) {
+        case .agreed(let absent):
+            proposeOwn(Command.pluginConclude(pending.id, absent: absent), now: now)
+        case .timedOut(let late):
+            let limit = configuration.activationTimeout.wholeSeconds
+            proposeOwn(
+                Command.pluginConclude(
+                    pending.id, absent: [], member: late, rejection: "no response within \(limit) seconds"),
+                now: now)
+        case nil: break
+        }
+    }
+
+    private func isPresent(_ id: MemberID, _ now: Instant) -> Bool {
+        if id == raft.id { return true }
+        return liveness.isConnected(id)
+            && liveness.hasHeard(from: id, within: configuration.electionTimeout * 2, now: now)
+    }
+}

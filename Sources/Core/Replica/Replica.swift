@@ -349,3 +349,69 @@ extension Replica {
     /// When `tick` must be called next.
     package var nextWake: Instant { min(ticker.nextTick, leases.nextWake, backendWake) }
 }
+
+// What must hold between Raft, the state machine and the replica's own values. A violation is a bug, and going on could
+// spread it to other members, so the process stops.
+
+extension Replica {
+    /// Runs once after each tick, when Raft has nothing more to report.
+    func checkInvariants() {
+        precondition(
+            raft.isHalted == isRepairing, "Raft is halted: \(raft.isHalted), but a repair runs: \(isRepairing)")
+        precondition(
+            raft.snapshotBeingInstalled == backend.installation?.metadata,
+            "Raft installs \(String(describing: raft.snapshotBeingInstalled)), the replica \(String(describing: backend.installation))"
+        )
+        precondition(
+            awaitsSnapshot || machine.appliedIndex == raft.appliedIndex,
+            "the state is at entry \(machine.appliedIndex), Raft has applied \(raft.appliedIndex)")
+        precondition(
+            awaitsSnapshot || machine.appliedTerm <= raft.term,
+            "the state has an entry of term \(machine.appliedTerm) in term \(raft.term)")
+        precondition(
+            !hasAppliedInTerm || (raft.role == .leader && machine.appliedTerm == raft.term && !isRepairing),
+            "a \(raft.role) of term \(raft.term) acts as leader with the state of term \(machine.appliedTerm)")
+        precondition(
+            !isRepairing || serving.level == .nothing, "a member under repair is \(serving)")
+        precondition(
+            !machine.lineage.needsRevisionBump || serving != .yes,
+            "a restored member serves before its revision is raised")
+        precondition(
+            awaitsSnapshot || machine.appliedIndex == 0 || machine.origin != 0,
+            "the state at entry \(machine.appliedIndex) has no origin")
+        precondition(
+            backend.schedule.releasedIndex <= machine.appliedIndex || awaitsSnapshot,
+            "the log is released up to \(backend.schedule.releasedIndex), the state is at \(machine.appliedIndex)")
+    }
+}
+
+/// Counters since the start, for metrics.
+package struct ReplicaStatistics: Sendable {
+    package static let zero = ReplicaStatistics()
+
+    package var leaderChanges: UInt64 = 0
+    package var failedProposals: UInt64 = 0
+    /// Bytes of all commands that requests have proposed.
+    package var proposedBytes: UInt64 = 0
+    /// Read index rounds that were rejected or ended by a change of leader.
+    package var failedReads: UInt64 = 0
+    /// Read index rounds that were not confirmed in time.
+    package var slowReads: UInt64 = 0
+    /// Heartbeats that this leader sent more than two intervals after the previous ones.
+    package var lateHeartbeats: UInt64 = 0
+    package var leasesGranted: UInt64 = 0
+    package var compactionSteps: UInt64 = 0
+    package var leasesRevoked: UInt64 = 0
+    package var leasesExpired: UInt64 = 0
+    package var leasesRenewed: UInt64 = 0
+    /// Peer messages that Raft rejected.
+    package var rejectedMessages: UInt64 = 0
+    /// How often this member has found damage in its database, and has completed a repair.
+    package var damageFindings: UInt64 = 0
+    package var repairs: UInt64 = 0
+    /// Running hashes of members that this member has compared as leader.
+    package var hashComparisons: UInt64 = 0
+    package var snapshotsInstalled: UInt64 = 0
+    /// How often this member resigned as leader because its disk stalled.
+    package var stallResignations: UInt64 = 0
+}

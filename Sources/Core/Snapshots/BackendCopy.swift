@@ -11,6 +11,7 @@ import MoonraftDisk
 import MoonraftNode
 import MoonraftStateMachine
 import MoonraftStorage
+import MoonraftUpgrade
 
 /// The format of a copy.
 package enum BackendCopyFormat: String, Sendable {
@@ -138,4 +139,50 @@ package final class BackendCopy {
 extension Backend {
     /// The index of the last log entry whose effects are committed; 0 before the first commit.
     package func committedIndex() throws(BackendError) -> UInt64 { try committedMeta()?.appliedIndex ?? 0 }
+}
+
+extension Backend {
+    /// The database of a stopped member, for a command that only reads. An earlier release must still be able to open its own,
+    /// so that gets a migrated copy, which has no name and disappears with this process.
+    static func forReading(_ directory: DataDirectory, _ configuration: BackendConfiguration) throws -> Backend {
+        guard try DatabaseMigration.isNeeded(in: directory.database) else {
+            return try Backend(path: directory.database, configuration: configuration)
+        }
+        let scratch = try ScratchDirectory(in: ScratchDirectory.usualParent)
+        return try withExtendedLifetime(scratch) {
+            try DatabaseMigration(configuration).copy(from: directory.database, to: scratch.path)
+            return try Backend(path: scratch.path, configuration: configuration)
+        }
+    }
+}
+
+/// Rebuilds the database of a stopped member without its free pages.
+package enum OfflineDefragmentation {
+    /// Bytes of records in one transaction.
+    private static let stepBytes = 32 << 20
+
+    /// After a failure or a crash, the old file is still in place.
+    ///
+    /// - Returns: the sizes of the file before and after, in bytes.
+    package static func run(_ options: NodeOptions) throws -> (before: UInt64, after: UInt64) {
+        let disk = PosixDisk()
+        guard DataDirectory.hasData(options.dataDirectory, disk: disk) else {
+            throw SnapshotError("\"\(options.dataDirectory)\" contains no member")
+        }
+        let directory = try DataDirectory(checking: options.dataDirectory)
+        defer { try? directory.close() }
+        let backend = try Backend(path: directory.database, configuration: options.backend)
+        let before = try backend.sizes()
+        try DiskSpace.check(directory.database, for: before.inUseBytes, leaving: 0)
+        let rebuild = try BackendRebuild(of: backend)
+        do {
+            while try rebuild.copyRecords(maxBytes: stepBytes) > 0 {}
+            try rebuild.copyState()
+        } catch {
+            rebuild.abandon()
+            throw error
+        }
+        try rebuild.takePlace()
+        return (before.allocatedBytes, try backend.sizes().allocatedBytes)
+    }
 }

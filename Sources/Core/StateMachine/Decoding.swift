@@ -1,6 +1,8 @@
 // Decodes messages of log entries and of the backend. Every decoding error becomes `malformed`.
 
 import MoonraftKVCodec
+import MoonraftWire
+import SwiftProtobuf
 
 /// Decodes a request from an entry. Any decoding error becomes `malformed`.
 func decode<Request>(
@@ -55,4 +57,56 @@ extension ByteWriter {
         write(&writer)
         return writer.bytes
     }
+}
+
+/// Reads integer fields 1 to 3 of a message. Missing fields are 0.
+struct NumberFields {
+    private var values: (Int64, Int64, Int64) = (0, 0, 0)
+
+    /// - Throws: `malformed`.
+    init(_ bytes: UnsafeRawBufferPointer) throws(ApplyError) {
+        try readFields(bytes) { (reader, tag) throws(DecodeError) in
+            switch tag.field {
+            case 1: values.0 = try reader.int64(tag)
+            case 2: values.1 = try reader.int64(tag)
+            case 3: values.2 = try reader.int64(tag)
+            default: try reader.skip(tag)
+            }
+        }
+    }
+
+    subscript(field: Int) -> Int64 {
+        switch field {
+        case 1: values.0
+        case 2: values.1
+        default: values.2
+        }
+    }
+}
+
+/// A value that is stored or sent as a generated message of `proto/`.
+package protocol ProtobufRepresentable {
+    associatedtype Proto: SwiftProtobuf.Message
+
+    /// - Throws: `malformed` if the message describes no valid value.
+    init(proto: Proto) throws(ApplyError)
+
+    var proto: Proto { get }
+}
+
+extension ProtobufRepresentable {
+    /// - Throws: `malformed`, also for text that is not UTF-8.
+    package init(_ bytes: UnsafeRawBufferPointer) throws(ApplyError) {
+        try self.init(proto: decodeProto(bytes))
+    }
+
+    package var encoded: [UInt8] { proto.encoded }
+}
+
+/// Decodes a generated message from a log entry or from the backend.
+///
+/// - Throws: `malformed`.
+func decodeProto<Proto: SwiftProtobuf.Message>(_ bytes: UnsafeRawBufferPointer) throws(ApplyError) -> Proto {
+    guard let message = try? Proto(decoding: bytes) else { throw .malformed }
+    return message
 }

@@ -2,7 +2,7 @@
 //
 // A cluster stays at its level while members are upgraded, so any member can go back to its previous release. When all
 // members support a higher level, and no operator holds it back, the leader raises it with one log entry
-// (Replica/Replica+FeatureLevel.swift). That entry is the point of no return.
+// (Replica/Replica+Membership.swift). That entry is the point of no return.
 //
 // To add something that the previous release would misread:
 // 1. Add a level to `all`, unless the present release has one already. If the state must be converted, do that in

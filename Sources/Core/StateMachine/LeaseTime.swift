@@ -1,4 +1,4 @@
-/// A time on this process's lease clock, in milliseconds (Replica/State/LeaseClock.swift). It is passed as an
+/// A time on this process's lease clock, in milliseconds (Replica/State/LeaseSchedule.swift). It is passed as an
 /// argument to everything that depends on time. It is never replicated: members exchange durations, not times.
 package struct LeaseTime: Comparable, Hashable, Sendable {
     package var milliseconds: Int64
@@ -29,5 +29,17 @@ package struct LeaseTime: Comparable, Hashable, Sendable {
         let (difference, overflow) = milliseconds.subtractingReportingOverflow(earlier.milliseconds)
         if overflow { return milliseconds > earlier.milliseconds ? .max : .min }
         return difference
+    }
+}
+
+/// The time at which a lease needs attention, as an entry of a heap. Ties are ordered by id, so the order is the same
+/// in every process. Changing a lease does not remove its old entry. The reader of an entry must therefore check
+/// that the lease still has this deadline.
+struct LeaseDeadline: Comparable {
+    var time: LeaseTime
+    var id: Int64
+
+    static func < (left: LeaseDeadline, right: LeaseDeadline) -> Bool {
+        left.time != right.time ? left.time < right.time : left.id < right.id
     }
 }

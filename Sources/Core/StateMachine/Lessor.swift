@@ -3,7 +3,7 @@
 // Commands grant and revoke leases and write checkpoints; puts and deletes attach and detach keys. All of that is
 // replicated. Expiry is not: only the leader ("primary") measures time, and it proposes to revoke expired leases
 // (Lessor+Expiry.swift). On the other members a lease exists until that entry is applied. A new leader restarts
-// each lease from its last checkpoint or from the full TTL (Lessor+Checkpoints.swift), so no lease ends early,
+// each lease from its last checkpoint or from the full TTL (Lessor+Expiry.swift), so no lease ends early,
 // whatever the clocks did.
 
 import MoonraftKVCodec

@@ -2,6 +2,7 @@
 // buckets and the applied index, so a crash can never separate an index from the state that belongs to it (etcd
 // issue 13766).
 
+import MoonraftBase
 import MoonraftFormats
 import MoonraftKVCodec
 import MoonraftMVCC
@@ -157,4 +158,26 @@ extension StateMachine {
 
     /// Records that compaction steps have removed since the last `freeze`.
     package var pendingDeletions: Int { persistence.deletedRevisions.count }
+}
+
+/// Changes since the last freeze.
+struct PersistenceState {
+    var alarms: Set<Alarm> = []
+    var members: Set<MemberID> = []
+    var clusterVersion = false
+    /// Users and roles as the last commit wrote them.
+    var frozenAuth = AuthState()
+    /// The cluster's plugins as the last commit wrote them.
+    var frozenPlugins = PluginState()
+    var frozenTimers = TimerTable()
+    var frozenRecords = NamedRecords()
+    var deletedRevisions: [Revision] = []
+    var frozenIndex: UInt64 = 0
+    var frozenConfState: [UInt8] = []
+    var frozenFinishedCompactRevision: Int64 = -1
+    var frozenImport: ImportState?
+    var frozenLineage = Lineage()
+    var frozenTermStarts = TermStarts()
+    var frozenTimes = RevisionTimes()
+    var frozenOrigin: MemberID = 0
 }

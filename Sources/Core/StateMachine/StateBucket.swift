@@ -3,19 +3,19 @@
 //   bucket           key                              value
 //   meta             consistent_index                 8 bytes big endian: index of the last applied entry
 //   meta             term                             8 bytes big endian: its term
-//   meta             confState                        Raft's membership (Replica/Peers/ConfState+Codec.swift)
+//   meta             confState                        Raft's membership (Replica/Peers/PeerBytes.swift)
 //   meta             currentRevision                  8 bytes big endian
 //   meta             scheduledCompactRev              17 bytes: revision (8, big endian), "_", 8 zero bytes
 //   meta             finishedCompactRev               the same; written with the last deletes of a compaction
 //   meta             leaseClock                       8 bytes big endian: milliseconds; absent while 0
 //   meta             forcedMembershipIndex            8 bytes big endian; only after `--force-new-cluster`
 //   meta             featureLevel                     8 bytes big endian (FeatureLevel.swift); absent means the oldest
-//   meta             import                           33 bytes (Import/ImportState.swift); only during an import
+//   meta             import                           33 bytes (Import/ImportStep.swift); only during an import
 //   meta             timers                           WriteSets/TimerState.swift; absent until a timer has run
 //   meta             records                          NamedRecords.swift; absent until one is written
 //   meta             history                          Lineage/Lineage.swift
-//   meta             lastWrite                        Lineage/ClientWrite.swift
-//   meta             termStarts                       Lineage/TermStarts.swift
+//   meta             lastWrite                        Lineage/LineageSummary.swift
+//   meta             termStarts                       Lineage/LineageSummary.swift
 //   meta             times                            Lineage/RevisionTimes.swift
 //   meta             origin                           8 bytes big endian: the member whose database this one descends from
 //   lease            8 bytes big endian: lease id     leasepb.Lease {1 ID, 2 TTL, 3 RemainingTTL} in seconds, and
@@ -29,7 +29,7 @@
 //   members          member id in hexadecimal          etcdserverpb.Member
 //   members_removed  member id in hexadecimal          "removed"; this id can never be used again
 //   cluster          clusterVersion                   "3.6.0"
-//   plugins          see Plugins/PluginState+Storage.swift
+//   plugins          see Plugins/PluginState.swift
 //
 // `currentRevision` is stored so that the revision never goes back after a restart, even when the newest records
 // were tombstones and have been compacted away (etcd issue 17780). The keys of a lease are not stored, because the

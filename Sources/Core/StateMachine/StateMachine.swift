@@ -59,7 +59,7 @@ package final class StateMachine {
     package internal(set) var termStarts = TermStarts()
     package internal(set) var times = RevisionTimes()
     /// The member whose database this one descends from; 0 if that is not recorded. It differs between members. A snapshot
-    /// carries it along, so a copy can be told from an independent witness (Replica/Integrity/HashVerdict.swift).
+    /// carries it along, so a copy can be told from an independent witness (Replica/Integrity/HashComparison.swift).
     package var origin: MemberID = 0
 
     /// Index and term of the last applied entry.
@@ -222,4 +222,79 @@ package final class StateMachine {
         let (sum, overflow) = storageBytes.addingReportingOverflow(cost)
         return !overflow && sum < quota
     }
+}
+
+/// The limits of the state machine. A setting of the operator must never decide how an entry is applied: the data
+/// of members with different settings would diverge, for example during a rolling change. Such limits are checked
+/// before an entry is proposed (operations of a transaction, the minimum TTL of a lease, the number of learners),
+/// and the entry holds the result. Limits marked "replicated" are constants of the product and only change with the
+/// cluster version.
+package struct StateMachineConfiguration: Sendable {
+    /// Largest size of the backend in bytes (etcd `quota-backend-bytes`). 0 means 2 GiB; a negative number means no
+    /// limit. Above the quota a write is still applied but returns `noSpace`, so this setting only decides the
+    /// response and what a leader appends, never how an entry changes the state.
+    package var quotaBytes: Int64 = 0
+    /// Shorter TTLs are raised to this value. Replicated. The proposer of a grant raises the TTL further according
+    /// to the election timeout.
+    package var minimumLeaseTTLSeconds: Int64 = 1
+    /// Longer TTLs are rejected. Replicated.
+    package var maxLeaseTTLSeconds: Int64 = 9_000_000_000
+    /// Largest response of a transaction in bytes. Above it, further ranges are not read and the response is an error.
+    package var maxResponseBytes = TxnReader.maxResponseBytes
+    /// The maximum number of active alarms. Needed because a client can name any member id. Replicated.
+    package var maxAlarms = 1024
+    /// The maximum number of members, including learners. Replicated.
+    package var maxMembers = 64
+
+    /// How long after its end a lease is revoked. Clients that renew at the last moment rely on this, because etcd
+    /// only looks for expired leases twice a second.
+    package var leaseGraceMilliseconds: Int64 = 500
+    /// The maximum number of expired leases and keys whose revocation may be in progress; a single larger lease is
+    /// still allowed. A client's write waits behind at most this many, and tens of thousands of leases can still expire
+    /// per second.
+    package var outstandingLeaseRevokes = 2000
+    /// An expired lease is returned again if its revocation has not been applied after this time.
+    package var leaseRevokeRetryMilliseconds: Int64 = 3000
+    /// How long scripts can delay the end of keys that they cannot forbid.
+    package static let maxScriptDelayMilliseconds: Int64 = 5000
+    /// Longest time between two updates of the lease clock while a checkpoint depends on it.
+    package var leaseCheckpointIntervalMilliseconds: Int64 = 300_000
+    /// The maximum number of leases in one checkpoint command.
+    package var leaseCheckpointsPerCommand = 1000
+
+    package static let defaultQuotaBytes: Int64 = 2 * 1024 * 1024 * 1024
+
+    /// The simulator and tests raise this to act as a later release.
+    package var supportedFeatureLevel = FeatureLevel.newest
+    /// The level that the cluster must have before a command enters its log, if that is not the oldest one.
+    package var commandLevels: [Command.Kind: FeatureLevel] = [:]
+
+    /// Gives an entry its present form while the feature level is below the oldest one (Core/Upgrade/EarlierEntries.swift).
+    package var translateEarlierEntry: @Sendable ([UInt8], StateMachine) -> [UInt8] = { _, _ in
+        preconditionFailure("the entries of an earlier release have no translation")
+    }
+
+    package init() {}
+
+    /// The effective quota; nil when there is none.
+    package var effectiveQuotaBytes: Int64? {
+        if quotaBytes < 0 { return nil }
+        return quotaBytes == 0 ? Self.defaultQuotaBytes : quotaBytes
+    }
+}
+
+/// Operations on keys since the start. They are counted as in etcd (server/storage/mvcc/metrics_txn.go): a delete
+/// counts once however many keys it deletes, and a transaction is a command with more than one operation.
+package struct OperationStatistics: Sendable {
+    package static let zero = OperationStatistics()
+
+    package var puts: UInt64 = 0
+    /// Bytes of the keys and values of all puts.
+    package var putBytes: UInt64 = 0
+    package var deletes: UInt64 = 0
+    /// Ranges inside transactions. Other ranges do not reach the state machine.
+    package var ranges: UInt64 = 0
+    package var transactions: UInt64 = 0
+
+    var total: UInt64 { puts &+ deletes &+ ranges }
 }

@@ -7,8 +7,10 @@
 //
 // The format does not name the release that wrote a file, because a file kept its format until it needed a later one.
 
+import CMoonraftZstd
 import MoonraftDisk
 import MoonraftFormats
+import MoonraftKVCodec
 import MoonraftStateMachine
 import MoonraftStorage
 import MoonraftWire
@@ -91,5 +93,76 @@ extension BackendSummary {
         }
         guard let summary = value.withUnsafeBytes(Self.init(encoded:)) else { return nil }
         self = summary
+    }
+}
+
+// Releases 0.5 and 0.6 keep the number of the last record that a sink has forwarded in `.sequence-NAME`: 20 digits and a newline.
+// Later ones keep it in `.sent-NAME`, followed by a space and the hash of that record. Release 0.7 may have both files.
+
+/// Lets the numbers of forwarded audit records continue, because receivers find gaps and repetitions by them.
+package enum SinkNumbers {
+    private static let oldPrefix = ".sequence-"
+    private static let digits = 20
+    /// What precedes the first record of a chain.
+    private static let noHash = Array(" \(String(repeating: "0", count: 64))\n".utf8)
+
+    /// It can be repeated after a crash.
+    ///
+    /// - Parameter directory: `DATA/sinks` of a locked data directory, before any sink is open.
+    package static func convert(in directory: String) throws(DiskError) {
+        let disk = PosixDisk()
+        let names = (try? disk.list(directory)) ?? []
+        func number(in name: String) throws(DiskError) -> [UInt8] {
+            guard names.contains(name) else { return [] }
+            let file = try disk.open("\(directory)/\(name)", .read)
+            defer { try? disk.close(file) }
+            return try disk.read(file, at: 0, count: digits)
+        }
+        for old in names where old.hasPrefix(oldPrefix) {
+            let new = ".sent-" + old.dropFirst(oldPrefix.count)
+            let last = try number(in: old)
+            if try number(in: new).lexicographicallyPrecedes(last) {
+                try disk.replaceFile("\(directory)/\(new)", with: last + noHash, syncing: .fileAndDirectory)
+            }
+            try disk.remove("\(directory)/\(old)")
+        }
+    }
+}
+
+// A record of formats 3 and 4 that release 0.6 has compressed:
+//
+//   0 · length of the plain value u32, little-endian · the KeyValue, whose value is a zstd frame
+//
+// It refers to the same dictionary as LZ4 does.
+
+/// Decompresses such records for one thread.
+final class ZstdRecordDecoder {
+    private static let prefixBytes = 5
+
+    private let context = ZSTD_createDCtx()
+    private let dictionary = ZSTD_createDDict(CompressionDictionary.bytes, CompressionDictionary.bytes.count)
+
+    deinit {
+        ZSTD_freeDCtx(context)
+        ZSTD_freeDDict(dictionary)
+    }
+
+    /// No protobuf message begins with 0.
+    static func isCompressed(_ record: UnsafeRawBufferPointer) -> Bool { record.count > prefixBytes && record[0] == 0 }
+
+    /// Nil if the record is malformed.
+    func plain(_ record: UnsafeRawBufferPointer) -> [UInt8]? {
+        let length = Int(record.loadUnaligned(fromByteOffset: 1, as: UInt32.self).littleEndian)
+        guard var fields = try? KeyValueView(UnsafeRawBufferPointer(rebasing: record[Self.prefixBytes...])),
+            length <= RecordCodec.maxValueBytes
+        else { return nil }
+        var value = [UInt8](repeating: 0, count: length)
+        let frame = fields.value
+        guard ZSTD_decompress_usingDDict(context, &value, length, frame.baseAddress, frame.count, dictionary) == length
+        else { return nil }
+        return value.withUnsafeBytes { value in
+            fields.value = value
+            return fields.encoded
+        }
     }
 }

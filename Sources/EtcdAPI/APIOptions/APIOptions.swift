@@ -3,6 +3,7 @@
 import MoonraftPeering
 import MoonraftRPC
 import NIOCore
+import Synchronization
 
 /// Limits and options of the API. Names in brackets are the settings that replace a value in a running server.
 package struct APIOptions: Sendable {
@@ -81,4 +82,45 @@ package struct APIOptions: Sendable {
     private let live = LiveOptions()
 
     package init() {}
+}
+
+/// Rules for requests over HTTP.
+package struct HTTPAccess: Sendable {
+    /// Whether `/v3/…` is served (`clients.json-gateway`).
+    package var hasGateway = true
+    /// Other origins whose pages may send requests (`clients.cors`). With `*`: all.
+    package var origins: Set<String> = [] { didSet { allowsAllOrigins = origins.contains("*") } }
+    /// Allowed host names for requests without TLS (`clients.hosts`). With `*`: all. If it is empty, only browsers on this
+    /// machine are restricted, to ``ownHosts``.
+    package var hosts: Set<String> = [] { didSet { allowsAllHosts = hosts.contains("*") } }
+    /// The names of this member, in lower case, besides `localhost` and its addresses.
+    package var ownHosts: Set<String> = []
+    package private(set) var allowsAllOrigins = false
+    package private(set) var allowsAllHosts = false
+
+    package init() {}
+}
+
+/// The options that can change while the server runs. All copies of an ``APIOptions`` share them.
+final class LiveOptions: Sendable {
+    /// Negative for no quota.
+    let quotaBytes = Atomic<Int64>(-1)
+    let maxTxnOps = Atomic(128)
+    let maxTxnSteps = Atomic(750_000)
+}
+
+/// Signs and verifies stateless tokens (etcd's `--auth-token=jwt`).
+package struct SignedTokens: Sendable {
+    /// Nil if this member has only the public key.
+    package let sign: @Sendable (_ user: String, _ revision: UInt64) -> String?
+    /// Nil if the token is not valid.
+    package let verify: @Sendable (_ token: [UInt8]) -> (user: String, revision: UInt64)?
+
+    package init(
+        sign: @escaping @Sendable (String, UInt64) -> String?,
+        verify: @escaping @Sendable ([UInt8]) -> (user: String, revision: UInt64)?
+    ) {
+        self.sign = sign
+        self.verify = verify
+    }
 }

@@ -12,6 +12,7 @@ import MoonraftPluginRuntime
 import MoonraftPluginSinks
 import MoonraftStateMachine
 import MoonraftThreads
+import MoonraftWire
 import Synchronization
 
 /// Keeps the plugins of this member in sync with those of the cluster.
@@ -284,5 +285,93 @@ package final class SharedPlugins: Sendable {
                 return "\(error)"
             }
         }
+    }
+}
+
+extension SharedBindings {
+    /// Why the active set would not load beside a member's own plugins: one line for each binding that fails, or none if the
+    /// set loads. It opens no sink.
+    package static func problems(
+        ofActiveSet cluster: PluginState, beside own: [PluginBinding], directory: String, environment: PluginEnvironment
+    ) -> [String] {
+        var environment = environment
+        environment.log = { _ in }
+        let shared: SharedBindings
+        do { shared = try SharedBindings(cluster, activation: cluster.activation, set: cluster.active) } catch {
+            return ["\(error)"]
+        }
+        func failure(of bindings: [PluginBinding]) -> PluginError? {
+            var part = shared
+            part.bindings = bindings
+            do { _ = try PluginSet(bindings: own, directory: directory, environment: environment, shared: part) } catch
+            {
+                return error
+            }
+            return nil
+        }
+        guard failure(of: shared.bindings) != nil else { return [] }
+        // A load ends at its first error. Adding one binding at a time finds the others, and those that only fail together.
+        var loading: [PluginBinding] = []
+        var problems: [String] = []
+        for binding in shared.bindings {
+            if let error = failure(of: loading + [binding]) {
+                problems.append("\(binding.id): \(error)")
+            } else {
+                loading.append(binding)
+            }
+        }
+        return problems
+    }
+}
+
+// Unpacks the cluster's plugins from the replicated state.
+
+extension SharedBindings {
+    /// - Parameter set: the number of a set in `cluster`; 0 for no plugins.
+    /// - Throws: the first error in the bindings or a package.
+    init(_ cluster: PluginState, activation: UInt64, set: UInt64) throws {
+        guard set != 0 else {
+            try self.init(activation: activation, set: 0, text: "", packages: [])
+            return
+        }
+        guard let record = cluster.sets[set] else {
+            throw PolicyError(description: "the cluster has no plugin set \(set)")
+        }
+        var packages: [PluginPackage] = []
+        var shadows: [String: PluginPackage] = [:]
+        for entry in record.packages {
+            guard let bytes = cluster.packages[entry.digest]?.bytes,
+                let files = try? Moonraftpb_PluginFiles(serializedBytes: bytes)
+            else { throw PolicyError(description: "the package \(entry.name) cannot be unpacked") }
+            let package = try PluginPackage(
+                name: entry.name, files: files.files.map { (path: $0.path, bytes: [UInt8]($0.data)) })
+            guard package.digest == entry.digest else {
+                throw PolicyError(description: "the package \(entry.name) has the digest \(package.digest)")
+            }
+            if entry.shadow.isEmpty { packages.append(package) } else { shadows[entry.shadow] = package }
+        }
+        try self.init(activation: activation, set: set, text: record.bindings, packages: packages, shadows: shadows)
+    }
+}
+
+/// A shared set keeps the code that was pushed, and that code may not know a mistake in its configuration yet. So the member
+/// also tries the bindings with the newer versions in its own folder, such as the bundled plugins after an upgrade.
+enum NewerVersions {
+    /// What a push of these versions would reject.
+    static func mistakes(in shared: SharedBindings, folder: String, _ environment: PluginEnvironment)
+        -> [BindingMistake]
+    {
+        let newer = shared.allPackages.compactMap { stored -> PluginPackage? in
+            guard let own = try? PluginPackage(directory: "\(folder)/\(stored.name)") else { return nil }
+            return version(of: stored).lexicographicallyPrecedes(version(of: own)) ? own : nil
+        }
+        if newer.isEmpty { return [] }
+        let set = try? StartCheck.run(
+            own: [], directory: folder, environment: environment, shared: shared.replacing(newer))
+        return set?.plugins.flatMap(\.reportedMistakes) ?? []
+    }
+
+    private static func version(of package: PluginPackage) -> [Int] {
+        (try? PluginManifest(package))?.version.split(separator: ".").map { Int($0) ?? 0 } ?? []
     }
 }

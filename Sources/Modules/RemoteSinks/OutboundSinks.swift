@@ -5,6 +5,7 @@ import MoonraftLogging
 import MoonraftPluginRuntime
 import MoonraftPluginSinks
 import MoonraftTLS
+import MoonraftText
 import MoonraftThreads
 import NIOCore
 import NIOPosix
@@ -183,5 +184,178 @@ package final class OutboundSinks: SinkProvider {
                 ])
         }
         knownOrphans.withLock { $0 = found }
+    }
+}
+
+// What happens to the outboxes when the member stops.
+
+/// How long a member that stops waits for its receivers.
+enum SinkDrain: Sendable {
+    /// The next start sends the rest, so the member waits only briefly, and only for receivers that work.
+    case restart
+    /// The member has left its cluster, and may never start again.
+    case removal
+
+    static let maxRestartWait = Duration.seconds(1)
+    static let maxRemovalWait = Duration.seconds(120)
+    /// Above the default timeout of a request.
+    static let maxSilence = Duration.seconds(12)
+
+    /// - Parameter silence: the time since a receiver last took a record.
+    func continues(after elapsed: Duration, silence: Duration, areAllFailing: Bool) -> Bool {
+        switch self {
+        case .restart: elapsed < Self.maxRestartWait && !areAllFailing
+        case .removal: elapsed < Self.maxRemovalWait && silence < Self.maxSilence
+        }
+    }
+}
+
+extension OutboundSinks {
+    private static let drainStep = Duration.milliseconds(5)
+
+    /// Sends what waits on disk, stops all sinks, and logs what is left.
+    package func drain(isRemoved: Bool, pause: (Duration) -> Bool) {
+        let drain: SinkDrain = isRemoved ? .removal : .restart
+        let sinks = activeSinks
+        if drain == .removal {
+            // A service manager may kill the process before it can say what is left.
+            for sink in sinks where !sink.backlogsOnDisk.isEmpty {
+                log(
+                    sink.id, .info, "delivering the outbox before this member leaves",
+                    [("path", "\(directory)/\(sink.id.outboxPath)")])
+            }
+        }
+        wait(for: sinks, drain, pause)
+        for sink in sinks { sink.stop() }
+        reportRemains(after: drain)
+    }
+
+    private func wait(for sinks: [OutboundSink], _ drain: SinkDrain, _ pause: (Duration) -> Bool) {
+        let begin = Instant.now
+        var progress = (waiting: UInt64.max, time: begin)
+        repeat {
+            let now = Instant.now
+            let backlogs = sinks.flatMap(\.backlogsOnDisk)
+            let waiting = backlogs.reduce(0) { $0 + $1.waiting }
+            if waiting < progress.waiting { progress = (waiting, now) }
+            let areAllFailing = backlogs.allSatisfy { $0.problem != nil }
+            guard waiting > 0,
+                drain.continues(after: now - begin, silence: now - progress.time, areAllFailing: areAllFailing)
+            else { return }
+        } while pause(Self.drainStep)
+    }
+
+    private static func handOverAdvice(_ id: SinkID, _ path: (SinkID) -> String) -> String {
+        let copy = SinkID(plugin: id.plugin, name: "\(id.name)-copy")
+        return
+            "copy it to DATA/sinks/\(path(copy)) on another member, and run: moonctl sink replay \(id) --from \(copy)"
+    }
+
+    private func reportRemains(after drain: SinkDrain) {
+        for id in findOrphans() {
+            let records = spools(of: id).reduce(0) { $0 + ((try? SpoolBacklog.contents(of: $1).lines) ?? 0) }
+            let condition = drain == .removal ? "" : "if this member will not start again, "
+            log(
+                id, drain == .removal ? .error : .warning, "undelivered records stay in the outbox",
+                [
+                    ("records", "\(records)"), ("path", "\(directory)/\(id.outboxPath)"),
+                    ("advice", condition + Self.handOverAdvice(id, \.outboxPath)),
+                ])
+        }
+        guard drain == .removal else { return }
+        for id in Set(SinkID.withDeadLetters(in: directory)).sorted() {
+            log(
+                id, .warning, "dead letters stay on this member",
+                [("path", "\(directory)/\(id.deadLetterPath)"), ("advice", Self.handOverAdvice(id, \.deadLetterPath))])
+        }
+    }
+}
+
+// What `moonctl sink` does on one member. These functions wait for the disk or for a receiver.
+
+/// One sink on one member.
+struct SinkStatus: Sendable {
+    /// Whether it has left records, and no plugin has it open.
+    var isOrphaned = false
+    var isFailing = false
+    var waiting: UInt64 = 0
+    var waitingBytes = 0
+    /// Seconds since 1970.
+    var waitingSince: Double?
+    var delivered: UInt64 = 0
+    var deadLetters: UInt64 = 0
+    var replaying: UInt64 = 0
+    var lastFailure: SinkDelivery.Failure?
+}
+
+extension OutboundSinks {
+    /// The sinks that send, and the orphaned ones.
+    var ids: [SinkID] {
+        Set(activeSinks.map(\.id) + findOrphans() + SinkID.withDeadLetters(in: directory)).sorted()
+    }
+
+    /// The address of the receiver without its secret parts; nil for an orphan.
+    func receiver(of id: SinkID) -> String? { activeSink(id)?.route?.receiver }
+
+    /// For reading.
+    func deadLetters(of id: SinkID) -> DeadLetters {
+        DeadLetters(directory: directory, path: id.deadLetterPath)
+    }
+
+    func status(of id: SinkID) throws(SinkError) -> SinkStatus {
+        var status = SinkStatus()
+        var failures: [SinkDelivery.Failure] = []
+        if let sink = activeSink(id) {
+            let state = sink.live.delivery.state
+            status.isFailing = state.problem != nil
+            status.waiting = state.waiting
+            status.waitingBytes = state.waitingBytes
+            status.waitingSince = sink.live.delivery.waitingSince
+            status.delivered = sink.exporters.reduce(0) { $0 + $1.delivery.state.delivered }
+            status.replaying = sink.replay?.delivery.state.waiting ?? 0
+            failures = sink.exporters.compactMap(\.delivery.lastFailure)
+        } else {
+            status.isOrphaned = true
+            for spool in spools(of: id) {
+                let contents = try SpoolBacklog.contents(of: spool)
+                status.waiting += contents.lines
+                status.waitingBytes += contents.bytes
+                status.waitingSince = status.waitingSince ?? contents.oldest
+            }
+        }
+        let letters = deadLetters(of: id)
+        status.deadLetters = try letters.count()
+        if let letter = try letters.newest(1, maxBytes: .max).first, let time = Timestamp.parse(letter.time) {
+            failures.append(SinkDelivery.Failure(reason: letter.reason, time: time))
+        }
+        status.lastFailure = failures.max { $0.time < $1.time }
+        return status
+    }
+
+    /// Sends one record on a connection of its own, once.
+    func test(_ id: SinkID, member: String, timeout: Duration) throws(SinkError) -> SinkTestResult {
+        guard let route = activeSink(id)?.route else { throw .notOpen(id) }
+        return route.test(member: member, timeout: timeout)
+    }
+
+    /// Queues the dead letters of a sink again, or else everything that an orphan has left. Returns the number of records.
+    func replay(to id: SinkID, from orphan: SinkID?) throws(SinkError) -> UInt64 {
+        let sink = try beginReplay(to: id, from: orphan)
+        defer { endReplay(to: id, from: orphan) }
+        let queue = try sink.openReplayQueue()
+        var count: UInt64 = 0
+        func keep(_ batch: ExportBatch) throws(SinkError) {
+            try batch.bytes.withUnsafeBufferPointer { bytes throws(SinkError) in
+                try queue.accept(UnsafeRawBufferPointer(bytes), count: batch.count)
+            }
+            count += UInt64(batch.count)
+        }
+        guard let orphan else {
+            try sink.deadLetters.move(to: keep)
+            return count
+        }
+        try deadLetters(of: orphan).move(to: keep)
+        for spool in spools(of: orphan) { try SpoolBacklog.move(from: spool, to: keep) }
+        return count
     }
 }

@@ -36,3 +36,8 @@ package protocol MembershipManager: AnyObject {
     /// - Parameter rejoins: false if a signal has asked the process to stop too.
     func memberWasRemoved(from cluster: UInt64, lineage: LineageSummary?, rejoins: Bool) throws
 }
+
+/// This member no longer belongs to its cluster. The process ends with code 1, and so will every later start.
+struct Evicted: Error, CustomStringConvertible {
+    let description: String
+}

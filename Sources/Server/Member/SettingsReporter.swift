@@ -1,6 +1,10 @@
+import Glibc
 import Logging
+import MoonraftBase
+import MoonraftModuleKit
 import MoonraftNode
 import MoonraftSettings
+import MoonraftThreads
 
 /// Tells the log and the bus what has changed in the settings, and what is not in use. It runs on the main thread, because
 /// a log can block.
@@ -55,5 +59,39 @@ struct SettingsReporter {
     /// Flags are meant to override the file, and an edit is usually followed by its signal.
     private func isUnexpected(_ value: SettingDifference) -> Bool {
         value.obstacle == .restart || inUse.loaded.origin(of: value.key) == .applied(inUse.version)
+    }
+}
+
+/// Polls the outside inputs, and tells the log and the modules which cannot be used. Confined to the main thread.
+struct InputReporter {
+    private static let interval = Duration.seconds(1)
+
+    private let dataDirectory: String
+    private let files: LoadedFiles
+    private let logger: Logger
+    private var polledAt = Instant.distantPast
+
+    init(dataDirectory: String, _ files: LoadedFiles, logger: Logger) {
+        self.dataDirectory = dataDirectory
+        self.files = files
+        self.logger = logger
+    }
+
+    mutating func poll() {
+        guard .now - polledAt >= Self.interval else { return }
+        polledAt = .now
+        let problems = OutsideInputs.poll()
+        for problem in problems.subtracting(files.problems.withLock { exchange(&$0, with: problems) }) {
+            logger.error(
+                "\(problem.consequence)", metadata: ["reason": "\(problem.reason)", "check": "input-unusable"])
+        }
+        // The member goes on with the files that it has open, so nothing else would notice.
+        let log = dataDirectory + "/member/wal"
+        let missing = access(log, F_OK) != 0 && errno == ENOENT ? log : nil
+        if files.missingData.withLock({ exchange(&$0, with: missing) }) == nil, missing != nil {
+            // Meaning: It was moved or deleted while the member was running. See the
+            // [runbook](runbook.md#the-data-directory-is-missing).
+            logger.error("the data directory is missing", metadata: ["path": "\(log)"])
+        }
     }
 }

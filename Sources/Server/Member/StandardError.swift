@@ -1,5 +1,9 @@
 import Glibc
+import Logging
+import MoonraftModuleKit
+import MoonraftNode
 import MoonraftText
+import Synchronization
 
 /// Takes the place of Swift's `print`, so that no command sends the control characters of a key or value to a terminal.
 package func print(_ text: String, terminator: String = "\n") {
@@ -29,4 +33,32 @@ package func fail(_ message: String) -> Never {
 func exitWithoutCleanup(_ status: Int32) -> Never {
     fflush(nil)
     _exit(status)
+}
+
+/// Tells the modules why the process fails, however far its start has come. Any thread.
+final class FailureNotice: Sendable {
+    enum Stage {
+        /// Another process may own the data directory.
+        case closed
+        case opened(Node)
+        case started(ModuleHost)
+    }
+
+    let stage = Mutex(Stage.closed)
+    private let modules: [any Module.Type]
+    private let logger: Logger
+
+    init(_ modules: [any Module.Type], _ logger: Logger) {
+        self.modules = modules
+        self.logger = logger
+    }
+
+    /// Only the first failure counts.
+    func send(_ reason: String, isFatal: Bool) {
+        switch stage.withLock({ exchange(&$0, with: .closed) }) {
+        case .closed: break
+        case .opened(let node): for module in modules { module.startFailed(because: reason, node, logger) }
+        case .started(let host): host.processEnds(.failure(reason, isFatal: isFatal))
+        }
+    }
 }

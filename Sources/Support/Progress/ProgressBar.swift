@@ -1,4 +1,5 @@
 import CMoonraftTerminal
+import DequeModule
 import Glibc
 import Synchronization
 
@@ -90,5 +91,115 @@ package final class ProgressSteps: Sendable {
     package func run<Result>(_ work: () throws -> Result) rethrows -> Result {
         defer { state.withLock { $0.bar?.erase() } }
         return try work()
+    }
+}
+
+/// The progress and rate of a long operation, and the line that shows them. Uses no clock and no terminal.
+package struct ProgressMeter: Sendable {
+    package enum Unit: Sendable {
+        case bytes
+        /// Named items, such as `records`.
+        case count(String)
+    }
+
+    /// The rate is that of the last seconds, because disks and networks change their pace.
+    private static let window = Duration.seconds(10)
+    private static let maxBarLength = 30
+    private static let shortestBar = 10
+
+    private let title: String
+    private let unit: Unit
+    private let start: ContinuousClock.Instant
+    private var now: ContinuousClock.Instant
+    private var marks: Deque<(at: ContinuousClock.Instant, done: UInt64)>
+    private var done: UInt64
+    /// Nil if it is unknown.
+    private var total: UInt64?
+
+    /// - Parameter done: the amount already done, for work that resumes.
+    package init(
+        _ title: String, in unit: Unit = .bytes, done: UInt64 = 0, of total: UInt64? = nil,
+        at start: ContinuousClock.Instant
+    ) {
+        self.title = title
+        self.unit = unit
+        self.start = start
+        self.done = done
+        self.total = total
+        now = start
+        marks = [(start, done)]
+    }
+
+    /// - Parameter total: the new total. Nil leaves the old one.
+    package mutating func move(to done: UInt64, of total: UInt64? = nil, at now: ContinuousClock.Instant) {
+        self.done = done
+        self.total = total ?? self.total
+        self.now = now
+        marks.append((now, done))
+        // The first mark is the last one before the window, so that the rate covers all of it.
+        while marks.count > 2, now - marks[1].at >= Self.window { marks.removeFirst() }
+    }
+
+    /// In units per second. Nil in the first half second, and while there is no progress.
+    package var rate: Double? {
+        guard let first = marks.first, now - first.at >= .milliseconds(500), done > first.done else { return nil }
+        return Double(done - first.done) / seconds(now - first.at)
+    }
+
+    /// The time that is left at this rate.
+    package var left: Duration? {
+        guard let rate, let total, total >= done else { return nil }
+        let seconds = Double(total - done) / rate
+        return seconds < 1e9 ? .seconds(seconds) : nil
+    }
+
+    /// For example `Saving  [=====>     ]  45 %  512 MB of 1.1 GB  84 MB/s  7 s left`. What does not fit into `width`
+    /// characters is left out from the end.
+    package func line(width: Int) -> String {
+        var parts: [String] = []
+        if let total {
+            let share = total > 0 ? min(1, Double(done) / Double(total)) : 1
+            parts.append("\(Int(share * 100)) %")
+            parts.append("\(amount(done)) of \(amount(total))\(suffix)")
+        } else if done > 0 {
+            parts.append(amount(done) + suffix)
+        }
+        if let rate { parts.append(amount(UInt64(exactly: rate.rounded()) ?? .max) + "/s") }
+        parts.append(left.map { Self.text($0) + " left" } ?? Self.text(now - start))
+
+        var line = title
+        for part in parts where line.count + 2 + part.count <= width { line += "  " + part }
+        let room = min(Self.maxBarLength, width - line.count - 4)
+        guard let total, room >= Self.shortestBar else { return String(line.prefix(max(0, width))) }
+        let bar = Self.bar(done: done, total: total, width: room)
+        return "\(title)  \(bar)" + line.dropFirst(title.count)
+    }
+
+    private static func bar(done: UInt64, total: UInt64, width: Int) -> String {
+        let share = total > 0 ? min(1, Double(done) / Double(total)) : 1
+        let filled = Int(share * Double(width))
+        let head = filled < width ? ">" : ""
+        let full = String(repeating: "=", count: filled) + head
+        return "[" + full + String(repeating: " ", count: width - full.count) + "]"
+    }
+
+    private func amount(_ value: UInt64) -> String {
+        if case .bytes = unit { ByteSize.text(value) } else { "\(value)" }
+    }
+
+    private var suffix: String {
+        if case .count(let name) = unit { " " + name } else { "" }
+    }
+
+    /// `7 s`, `3 min 20 s` or `2 h 5 min`.
+    package static func text(_ duration: Duration) -> String {
+        let seconds = max(0, duration.components.seconds)
+        if seconds < 60 { return "\(seconds) s" }
+        if seconds < 3600 { return "\(seconds / 60) min \(seconds % 60) s" }
+        return "\(seconds / 3600) h \(seconds % 3600 / 60) min"
+    }
+
+    private func seconds(_ duration: Duration) -> Double {
+        Double(duration.components.seconds) + Double(duration.components.attoseconds) / 1e18
     }
 }

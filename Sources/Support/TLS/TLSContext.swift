@@ -1,4 +1,5 @@
 import CMoonraftTLS
+import NIOCore
 
 /// The certificates and rules of one side of many connections. It never changes: when files change, a new context
 /// replaces it for later connections.
@@ -129,4 +130,77 @@ extension TLSContext.Options {
             }
         }
     }
+}
+
+extension TLSContext {
+    /// TLS 1.2 needs three rounds, and a server of TLS 1.3 that asks for another key as many.
+    private static let maxRounds = 8
+
+    /// Runs a handshake in memory, to find a mistake before another process does.
+    ///
+    /// - Parameter host: the name or address that the client connects to.
+    /// - Returns: nil if it succeeds. Otherwise the side that has ended it, and why.
+    package static func checkHandshake(client: TLSContext, server: TLSContext, host: String) -> (
+        side: Side, reason: String
+    )? {
+        guard let dialer = TLSSession(client, host: host), let acceptor = TLSSession(server) else {
+            return (.client, "out of memory")
+        }
+        var input = ByteBuffer()
+        var done = Set<Side>()
+        for _ in 0..<maxRounds {
+            for (side, session) in [(Side.client, dialer), (.server, acceptor)] where !done.contains(side) {
+                let status = session.handshake(&input)
+                if status == .failed { return (side, session.failure) }
+                if status == .done { done.insert(side) }
+                input = session.takeOutput() ?? ByteBuffer()
+            }
+        }
+        return nil
+    }
+}
+
+/// The cipher suites that a connection may use. Empty lists stand for the defaults.
+package struct TLSCiphers: Sendable, Equatable {
+    /// OpenSSL's names.
+    package private(set) var upTo12: [String] = []
+    package private(set) var from13: [String] = []
+
+    package init() {}
+
+    /// The defaults, followed by the older suites of AES that the operator of a server may have chosen.
+    package static var forAnyServer: TLSCiphers {
+        var ciphers = TLSCiphers()
+        ciphers.upTo12 = ["ECDHE+AESGCM", "ECDHE+CHACHA20", "ECDHE+AES", "kRSA+AESGCM", "kRSA+AES"]
+        return ciphers
+    }
+
+    /// Names of etcd's list that lack the hash at their end (client/pkg/tlsutil/cipher_suites.go).
+    private static let shortNames = [
+        "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305": "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256",
+        "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305": "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256",
+    ]
+
+    /// Accepts Go's names, which are the standard ones, and OpenSSL's.
+    ///
+    /// - Throws: the first name that is unknown.
+    package init(names: [String]) throws(UnknownCipher) {
+        for name in names {
+            var isTLS13: Int32 = 0
+            guard let found = ctls_cipher_name(Self.shortNames[name] ?? name, &isTLS13) else {
+                throw UnknownCipher(name: name)
+            }
+            if isTLS13 != 0 { from13.append(String(cString: found)) } else { upTo12.append(String(cString: found)) }
+        }
+    }
+
+    package struct UnknownCipher: Error, Equatable {
+        package let name: String
+    }
+
+    /// The lists as OpenSSL takes them.
+    var lists: [String] { [upTo12.joined(separator: ":"), from13.joined(separator: ":")] }
+
+    /// Whether only TLS 1.3 can be used: the list names nothing for earlier versions.
+    package var isOnlyFor13: Bool { upTo12.isEmpty && !from13.isEmpty }
 }

@@ -1,6 +1,8 @@
 import CMoonraftTLS
+import Glibc
 import MoonraftBase
 import NIOCore
+import NIOPosix
 
 /// One TLS connection without its socket.
 ///
@@ -177,4 +179,119 @@ package struct TLSPeerCertificate: ~Copyable {
     }
 
     package func isValid(for host: String) -> Bool { ctls_peer_is_valid_for(handle, host) != 0 }
+}
+
+/// One step of a handshake, as a handshake thread computes it.
+struct HandshakeStep: Sendable {
+    let session: TLSSession?
+    /// The bytes to send to the peer, even after a failure.
+    let output: ByteBuffer?
+    let outcome: Outcome
+
+    enum Outcome: Sendable {
+        case wantsInput
+        /// With the first bytes after the handshake, still encrypted.
+        case done(TLSPeer, rest: ByteBuffer)
+        case rejected(TLSRejection)
+    }
+
+    /// - Parameter session: nil at the first step.
+    init(_ transport: TLSTransport, _ session: TLSSession?, _ input: ByteBuffer) {
+        guard let session = session ?? TLSSession(transport.context(), host: transport.host) else {
+            self.session = nil
+            output = nil
+            outcome = .rejected(TLSRejection(.handshake, "no TLS session could be made"))
+            return
+        }
+        var input = input
+        self.session = session
+        switch session.handshake(&input) {
+        case .wantsInput: outcome = .wantsInput
+        case .done:
+            if let reason = transport.check?(session.certificate) {
+                outcome = .rejected(TLSRejection(.certificate, reason))
+            } else {
+                outcome = .done(session.peer, rest: input)
+            }
+        case .ended, .failed:
+            outcome = .rejected(session.rejection)
+        }
+        output = session.takeOutput()
+    }
+}
+
+extension TLSSession {
+    /// Why it failed.
+    var rejection: TLSRejection { TLSRejection(rejectedCertificate ? .certificate : .handshake, failure) }
+}
+
+/// Memory that all connections of one event loop use in turn.
+///
+/// A buffer is passed to the next handler and also kept here. Usually no other reference remains when the next
+/// connection needs it, so it is reused; otherwise `clear` allocates another one.
+final class TLSBuffers {
+    // Safe despite the attribute: each thread sees its own value.
+    private nonisolated(unsafe) static let ofThread = ThreadSpecificVariable<TLSBuffers>()
+    private static let keptBytes = 1 << 20
+
+    private var plain = ByteBuffer()
+    private var encrypted = ByteBuffer()
+
+    static var current: TLSBuffers {
+        if let found = ofThread.currentValue { return found }
+        let made = TLSBuffers()
+        ofThread.currentValue = made
+        return made
+    }
+
+    /// Fills the buffer for decrypted bytes.
+    func decrypted(_ capacity: Int, _ fill: (inout ByteBuffer) -> Void) -> ByteBuffer {
+        Self.use(&plain, capacity, fill)
+    }
+
+    /// Fills the buffer for encrypted bytes.
+    func encrypted(_ capacity: Int, _ fill: (inout ByteBuffer) -> Void) -> ByteBuffer {
+        Self.use(&encrypted, capacity, fill)
+    }
+
+    private static func use(
+        _ buffer: inout ByteBuffer, _ capacity: Int, _ fill: (inout ByteBuffer) -> Void
+    ) -> ByteBuffer {
+        buffer.clear(minimumCapacity: capacity)
+        fill(&buffer)
+        let filled = buffer
+        if buffer.capacity > keptBytes { buffer = ByteBuffer() }
+        return filled
+    }
+}
+
+// Converts strings and bytes to and from C.
+
+extension [UInt8] {
+    func withBytes<Result>(_ body: (ctls_bytes) throws -> Result) rethrows -> Result {
+        try withUnsafeBytes { try body(ctls_bytes(start: $0.baseAddress, count: $0.count)) }
+    }
+}
+
+extension ctls_bytes {
+    /// The text if the bytes are valid UTF-8.
+    var exactText: String? {
+        guard start != nil else { return nil }
+        return String(validating: UnsafeRawBufferPointer(start: start, count: count), as: UTF8.self)
+    }
+}
+
+extension String {
+    init(nullTerminated text: [CChar]) {
+        self.init(decoding: text.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
+    }
+}
+
+/// Passes strings as an array of C strings, which end at a zero byte.
+func withTexts<Result>(
+    _ texts: [String], _ body: (UnsafeBufferPointer<UnsafePointer<CChar>?>) throws -> Result
+) rethrows -> Result {
+    let copies = texts.map { UnsafePointer<CChar>(strdup($0)) }
+    defer { for copy in copies { free(UnsafeMutablePointer(mutating: copy)) } }
+    return try copies.withUnsafeBufferPointer(body)
 }

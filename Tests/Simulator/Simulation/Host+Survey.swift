@@ -1,4 +1,4 @@
-// A member asks the peers that its settings name, as Sources/Server/Member/PeerSurvey.swift does.
+// A member asks the peers that its settings name, as Sources/Server/Member/JoinWait.swift does.
 
 import MoonraftBase
 import MoonraftRaftCore

@@ -1,4 +1,4 @@
-/// The random numbers of a run: SplitMix64, like Raft's own generator (RaftCore/SeededGenerator.swift).
+/// The random numbers of a run: SplitMix64, like Raft's own generator (RaftCore/RaftCore+Election.swift).
 ///
 /// Each part of the simulator has its own generator, created from the seed in a fixed order. An additional choice
 /// in the workload therefore does not change the behaviour of the network.

@@ -81,3 +81,96 @@ public struct ClientConfiguration: Sendable {
         }
     }
 }
+
+/// How a client proves who it is. A client certificate (``TLSOptions``) needs no credentials.
+///
+/// Printing a value never shows its secret.
+public struct Credentials: Sendable, CustomStringConvertible, CustomReflectable {
+    package enum Kind: Sendable {
+        case password(user: String, provider: @Sendable () async throws -> String)
+        case token(String)
+        case provider(@Sendable () async throws -> String)
+        /// The token command of `moonctl`. It may wait for a person, so it has a time limit of its own, and its time
+        /// does not count against that of a call. It gets the last token that a member has rejected.
+        case command(@Sendable (_ rejected: String?) async throws -> String)
+    }
+
+    package let kind: Kind
+
+    package init(kind: Kind) { self.kind = kind }
+
+    /// Logs in, and logs in again whenever a member rejects the token. It also works while authentication is off.
+    public static func password(user: String, password: String) -> Credentials {
+        passwordProvider(user: user) { password }
+    }
+
+    /// Like ``password(user:password:)``, but asks `provider` before each login. So the password can change while the client
+    /// runs, for example in a mounted file. A call of the provider is cancelled after the request timeout.
+    public static func passwordProvider(user: String, _ provider: @escaping @Sendable () async throws -> String)
+        -> Credentials
+    {
+        Credentials(kind: .password(user: user, provider: provider))
+    }
+
+    /// Sends a token that somebody else has issued, for example a JWT.
+    public static func token(_ token: String) -> Credentials { Credentials(kind: .token(token)) }
+
+    /// Asks `provider` for a token before the first request, and whenever a member rejects the last one. A call of the
+    /// provider is cancelled after the request timeout.
+    public static func tokenProvider(_ provider: @escaping @Sendable () async throws -> String) -> Credentials {
+        Credentials(kind: .provider(provider))
+    }
+
+    /// The kind of the credentials, without the secret.
+    public var description: String {
+        if case .password(let user, _) = kind { "the password of \(user)" } else { "a token" }
+    }
+
+    /// Keeps the secret out of `dump`.
+    public var customMirror: Mirror { Mirror(self, children: []) }
+}
+
+/// The certificates with which a client connects.
+///
+/// Files are read again for each new connection, so renewed certificates need no restart.
+public struct TLSOptions: Sendable {
+    /// Certificates or a key, in PEM format.
+    public enum Source: Sendable {
+        case file(String)
+        case pem(String)
+    }
+
+    /// What the client shows to a member that asks for a certificate (mutual TLS).
+    public struct Identity: Sendable, CustomReflectable {
+        /// The client's certificate, followed by those of intermediate authorities.
+        public var certificateChain: Source
+        /// Without a passphrase.
+        public var privateKey: Source
+
+        /// The key must belong to the first certificate.
+        public init(certificateChain: Source, privateKey: Source) {
+            self.certificateChain = certificateChain
+            self.privateKey = privateKey
+        }
+
+        /// Keeps the key out of logs.
+        public var customMirror: Mirror { Mirror(self, children: ["certificateChain": certificateChain]) }
+    }
+
+    /// The authorities that sign the certificates of members, whether roots or intermediates, or these certificates themselves.
+    /// Nil stands for those of the system.
+    public var trustRoots: Source?
+    /// Nil for no client certificate.
+    public var identity: Identity?
+    /// The name for which the certificates of all members must be valid. Nil: each for the host of its endpoint.
+    public var serverName: String?
+    /// Accepts any certificate, so anybody on the path can read and change the requests.
+    public var insecureSkipVerify = false
+
+    /// Options that verify the members' certificates.
+    public init(trustRoots: Source? = nil, identity: Identity? = nil, serverName: String? = nil) {
+        self.trustRoots = trustRoots
+        self.identity = identity
+        self.serverName = serverName
+    }
+}

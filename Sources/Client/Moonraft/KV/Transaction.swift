@@ -115,3 +115,142 @@ extension MoonraftClient {
         try await commit(Transaction(if: conditions, then: success, else: failure))
     }
 }
+
+/// A test of a key, on which a ``Transaction`` depends.
+public struct Condition: Sendable {
+    /// How the stored side compares with the given one. Values are compared by their bytes.
+    public enum Comparison: Sendable {
+        case equal, notEqual, less, greater
+    }
+
+    let message: Etcdserverpb_Compare
+
+    private init(
+        _ range: KeyRange, _ target: Etcdserverpb_Compare.CompareTarget, _ comparison: Comparison,
+        _ operand: Etcdserverpb_Compare.OneOf_TargetUnion
+    ) {
+        message = .with {
+            ($0.key, $0.rangeEnd) = range.encoded
+            $0.target = target
+            $0.targetUnion = operand
+            $0.result =
+                switch comparison {
+                case .equal: .equal
+                case .notEqual: .notEqual
+                case .less: .less
+                case .greater: .greater
+                }
+        }
+    }
+
+    /// The key exists.
+    public static func exists(_ key: Key) -> Condition { version(of: key, .greater, 0) }
+
+    /// The key does not exist.
+    public static func absent(_ key: Key) -> Condition { version(of: key, .equal, 0) }
+
+    /// The range has no key.
+    public static func empty(_ range: KeyRange) -> Condition { Condition(range, .version, .equal, .version(0)) }
+
+    /// Nobody has put or deleted the key since `old` was read.
+    public static func unchanged(_ old: KeyValue) -> Condition { modRevision(of: old.key, .equal, old.modRevision) }
+
+    /// The key exists **and** its value compares like this. So `notEqual` fails for a missing key too.
+    public static func existingValue(of key: Key, _ comparison: Comparison, _ value: Value) -> Condition {
+        Condition(.key(key), .value, comparison, .value(value.bytes))
+    }
+
+    /// A missing key has the version 0.
+    public static func version(of key: Key, _ comparison: Comparison, _ version: Int64) -> Condition {
+        Condition(.key(key), .version, comparison, .version(version))
+    }
+
+    /// A missing key has the revision 0.
+    public static func createRevision(of key: Key, _ comparison: Comparison, _ revision: Revision) -> Condition {
+        Condition(.key(key), .create, comparison, .createRevision(revision.rawValue))
+    }
+
+    /// A missing key has the revision 0.
+    public static func modRevision(of key: Key, _ comparison: Comparison, _ revision: Revision) -> Condition {
+        Condition(.key(key), .mod, comparison, .modRevision(revision.rawValue))
+    }
+
+    /// The key has this lease. With nil, it has none or does not exist.
+    public static func lease(of key: Key, is lease: LeaseID?) -> Condition {
+        Condition(.key(key), .lease, .equal, .lease(lease?.rawValue ?? 0))
+    }
+}
+
+/// Reads keys in a ``Transaction``.
+public struct Get: Sendable {
+    let range: KeyRange
+
+    /// Reads one key.
+    public init(_ key: Key) { range = .key(key) }
+    /// Reads a range in one response.
+    public init(_ range: KeyRange) { self.range = range }
+}
+
+/// Sets the value of a key in a ``Transaction``.
+public struct Put: Sendable {
+    let request: Etcdserverpb_PutRequest
+
+    /// - Parameter lease: deletes the key when it ends. With nil, the key loses the lease that it had.
+    public init(_ key: Key, _ value: Value, lease: LeaseID? = nil) {
+        request = .with {
+            $0.key = key.bytes
+            $0.value = value.bytes
+            $0.lease = lease?.rawValue ?? 0
+        }
+    }
+
+    /// Sets a key to the JSON text of `value`.
+    public init(_ key: Key, json value: some Encodable, lease: LeaseID? = nil) throws {
+        self.init(key, try .json(value), lease: lease)
+    }
+}
+
+/// Deletes keys in a ``Transaction``.
+public struct Delete: Sendable {
+    private let range: KeyRange
+
+    /// Deletes one key.
+    public init(_ key: Key) { range = .key(key) }
+    /// Deletes a range. An empty prefix is rejected; use ``KeyRange/all`` for that.
+    public init(_ range: KeyRange) { self.range = range }
+
+    func request() throws -> Etcdserverpb_DeleteRangeRequest {
+        if range.isEmptyPrefix {
+            throw MoonraftError(.invalidArgument, "the prefix is empty; to delete all keys, pass KeyRange.all")
+        }
+        return .with { ($0.key, $0.rangeEnd) = range.encoded }
+    }
+}
+
+/// Collects the operations of one branch of a ``Transaction``. It takes `if`, `switch` and `for`.
+@resultBuilder
+public enum TransactionBuilder {
+    /// The operations of a part of a branch.
+    public typealias Operations = [Transaction.Operation]
+
+    /// Takes a read.
+    public static func buildExpression(_ get: Get) -> Operations { [.get(get)] }
+    /// Takes a put.
+    public static func buildExpression(_ put: Put) -> Operations { [.put(put)] }
+    /// Takes a delete.
+    public static func buildExpression(_ delete: Delete) -> Operations { [.delete(delete)] }
+    /// Takes a nested transaction.
+    public static func buildExpression(_ nested: Transaction) -> Operations { [.transaction(nested)] }
+    /// Takes operations that were collected elsewhere.
+    public static func buildExpression(_ operations: Operations) -> Operations { operations }
+    /// Joins statements.
+    public static func buildBlock(_ parts: Operations...) -> Operations { buildArray(parts) }
+    /// Supports `for`.
+    public static func buildArray(_ parts: [Operations]) -> Operations { parts.flatMap { $0 } }
+    /// Supports `if` without `else`.
+    public static func buildOptional(_ part: Operations?) -> Operations { part ?? [] }
+    /// Supports the first branch of `if` and `switch`.
+    public static func buildEither(first part: Operations) -> Operations { part }
+    /// Supports the other branches.
+    public static func buildEither(second part: Operations) -> Operations { part }
+}

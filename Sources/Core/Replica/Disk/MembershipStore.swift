@@ -6,6 +6,7 @@ import MoonraftDisk
 import MoonraftFormats
 import MoonraftRaftCore
 import MoonraftStateMachine
+import MoonraftWire
 
 /// The membership since a committed entry. The replica saves it again before it applies anything after a change.
 package struct SavedMembership: Equatable, Sendable {
@@ -57,5 +58,35 @@ package struct MembershipStore {
     /// Returns once the new content is durable.
     package func save(_ membership: SavedMembership?) throws(DiskError) {
         try file.replace(with: membership?.encoded ?? [])
+    }
+}
+
+// The incarnation table on disk: `DATA/member/roster`.
+
+/// Reads and writes the incarnation table. The host saves it when the replica returns `HandshakeEffect.record`.
+package struct IncarnationStore {
+    private let file: SmallFile
+
+    /// - Parameter directory: `DATA/member`.
+    package init(disk: any Disk, directory: String) {
+        file = SmallFile(disk: disk, directory: directory, name: "roster")
+    }
+
+    package func load() throws -> IncarnationTable {
+        let content: [UInt8]?
+        do throws(DiskError) { content = try file.read() } catch {
+            if case .system = error.reason { throw error }
+            throw RecoveryError(
+                description: "\(error); see \"Other damaged files\" in docs/operating/recovery.md")
+        }
+        guard let stored = try? Format_Incarnations(serializedBytes: content ?? []),
+            let incarnations = IncarnationTable(stored.entries)
+        else { throw RecoveryError(description: "\"\(file.path)\" cannot be read") }
+        return incarnations
+    }
+
+    /// Replaces the stored table. Returns once the new one is durable.
+    package func save(_ incarnations: IncarnationTable) throws(DiskError) {
+        try file.replace(with: Format_Incarnations.with { $0.entries = incarnations.protos }.encoded)
     }
 }

@@ -397,3 +397,55 @@ package struct RecoveryError: Error, CustomStringConvertible {
 
     package init(description: String) { self.description = description }
 }
+
+// How a restore or an import changes bucket `meta` (Snapshots/SnapshotRestore.swift).
+
+extension StoredMeta {
+    /// Raises the revision above all that were used (`RestoredRevision`), and marks everything below as compacted.
+    ///
+    /// - Parameter time: microseconds since 1970.
+    package mutating func raiseRevisionByClock(memberCount: Int, time: UInt64) {
+        // Several members are restored at different times, and must all begin with the same revision. Their leader raises it.
+        lineage.needsRevisionBump = memberCount > 1
+        currentRevision =
+            lineage.needsRevisionBump ? currentRevision &+ 1 : RestoredRevision.after(currentRevision, at: time)
+        scheduledCompactRevision = currentRevision
+    }
+
+    /// Forgets what belongs to the old cluster.
+    package mutating func begin(_ lineage: Lineage, members: [Member]) {
+        self.lineage = lineage
+        // No entry of an earlier release follows.
+        featureLevel = max(featureLevel, .oldest)
+        forcedMembershipIndex = 0
+        termStarts = TermStarts()
+        lastWrite = nil
+        origin = 0
+        confState =
+            ConfState(
+                voters: members.filter { !$0.isLearner }.map(\.id), learners: members.filter(\.isLearner).map(\.id)
+            )
+            .encoded
+    }
+}
+
+/// Tells a member's own data directory from the copy of another member's, such as a cloned volume.
+enum DirectoryOwner {
+    /// Whether the directory of `stored` must not run with these settings. A member may change its name or its peer URLs.
+    /// It may change both at once only if it has moved: the new ones are no other member's, and the settings list the
+    /// cluster without the old ones. A member that is alone needs no list.
+    ///
+    /// - Parameters:
+    ///   - others: the other members that the directory knows.
+    ///   - own: the name and peer URLs in the settings.
+    ///   - listed: all members that the settings name.
+    static func isCopy(_ stored: Member, others: [Member], runningAs own: Member, listed: [WantedMembers.Entry]) -> Bool
+    {
+        func isSame(_ member: Member, _ name: String, _ peerURLs: [String]) -> Bool {
+            name == member.name || peerURLs.contains(where: member.peerURLs.contains)
+        }
+        if isSame(stored, own.name, own.peerURLs) { return false }
+        return others.contains { isSame($0, own.name, own.peerURLs) }
+            || listed.contains { isSame(stored, $0.name, $0.peerURLs) } || (!others.isEmpty && listed.count <= 1)
+    }
+}

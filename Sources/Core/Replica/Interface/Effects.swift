@@ -141,3 +141,47 @@ package struct FollowerLag: Equatable, Sendable {
     /// When the first missing entry was appended to the leader's log; nil when none is missing.
     package var since: Instant?
 }
+
+/// The last applied entries of a member, and the state after them.
+package struct AppliedLog: Sendable {
+    /// They end at `index`.
+    package var entries: [Entry]
+    package var index: LogIndex
+    package var revision: Int64
+    package var runningHash: UInt32
+    package var times: RevisionTimes
+    /// See `Lineage.forkIndex`.
+    package var forkIndex: LogIndex
+    /// The last entry that this process has dropped from its log. If it lacks later ones, the cause is a restart or a snapshot.
+    package var compactedIndex: LogIndex = 0
+
+    /// The index of the entry before `entries`.
+    package var previousIndex: LogIndex { index - LogIndex(entries.count) }
+}
+
+/// How fast a leader sends its snapshots.
+package struct SnapshotPace: Equatable, Sendable {
+    /// The rate of each transfer that clients tolerate; nil if no client is active.
+    package var bytesPerSecond: Int?
+    /// Members that the quorum waits for. No limit applies to them.
+    package var awaited: [MemberID]
+    /// Members whose snapshot the log is about to be compacted past. No limit applies to them either, or they might
+    /// never catch up.
+    package var pressed: [MemberID]
+
+    package init(bytesPerSecond: Int? = nil, awaited: [MemberID] = [], pressed: [MemberID] = []) {
+        self.bytesPerSecond = bytesPerSecond
+        self.awaited = awaited
+        self.pressed = pressed
+    }
+}
+
+/// How a snapshot transfer ended.
+package enum SnapshotOutcome: Equatable, Sendable {
+    /// The file is durable on the receiver.
+    case delivered
+    /// The connection broke, and the receiver keeps what it has for the next transfer. `reusedBytes`: how much this
+    /// transfer took over from earlier ones.
+    case interrupted(reusedBytes: UInt64)
+    case failed
+}

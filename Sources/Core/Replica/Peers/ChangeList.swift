@@ -1,6 +1,6 @@
 // The encoding of membership changes in the log and in messages to the leader: one byte with their count, then for
 // each change its length (two bytes, little endian) and its bytes. In the log, the requester's tag comes first
-// (EntryTag.swift).
+// (PeerMessage.swift).
 
 import MoonraftRaftCore
 import MoonraftStateMachine

@@ -1,3 +1,4 @@
+import DequeModule
 import MoonraftBase
 import MoonraftRaftCore
 
@@ -83,5 +84,132 @@ struct OutgoingSnapshots {
     mutating func takeDueRetries(now: Instant) -> [MemberID] {
         for peer in pace.awaited { retries.endWait(for: peer) }
         return retries.takeDue(now: now)
+    }
+}
+
+// Decides when to repeat a failed snapshot transfer. A transfer may cost as much disk and network as the whole
+// database, so repeated failures must not lead to immediate retries, unless each transfer continues the last one.
+
+/// The failed transfers, at most one per member. Until a retry is due, Raft believes that the transfer is still in
+/// progress and does not ask for another.
+struct SnapshotRetries {
+    private struct Failed {
+        let peer: MemberID
+        /// The waits after failures in a row.
+        var backoff: Backoff
+        /// The first and the last of the failures in a row that made no progress.
+        var firstFailure: Instant
+        var lastFailure: Instant
+        /// Nil once Raft has been notified.
+        var retryAt: Instant?
+        /// What the last interrupted transfer took over from earlier ones.
+        var reusedBytes: UInt64?
+    }
+
+    private var failed: [Failed] = []
+
+    /// Records a failure. The waits after failures in a row follow `backoff`.
+    ///
+    /// - Parameter reusedBytes: set for an interrupted transfer. While it grows, the transfers make progress, and the
+    ///   next one is due at once.
+    mutating func failed(_ peer: MemberID, reusedBytes: UInt64? = nil, now: Instant, backoff: Backoff) {
+        let position: Int
+        if let known = failed.firstIndex(where: { $0.peer == peer }) {
+            position = known
+        } else {
+            failed.append(Failed(peer: peer, backoff: backoff, firstFailure: now, lastFailure: now))
+            position = failed.count - 1
+        }
+        failed[position].lastFailure = now
+        if let reusedBytes {
+            let before = failed[position].reusedBytes
+            failed[position].reusedBytes = reusedBytes
+            if before.map({ reusedBytes > $0 }) ?? true {
+                failed[position].backoff.reset()
+                failed[position].firstFailure = now
+                failed[position].retryAt = now
+                return
+            }
+        }
+        failed[position].retryAt = now + failed[position].backoff.next()
+    }
+
+    /// For how long the transfers to this member have failed without progress.
+    func failingTime(of peer: MemberID) -> Duration {
+        failed.first { $0.peer == peer }.map { $0.lastFailure - $0.firstFailure } ?? .zero
+    }
+
+    /// Ends the current wait for this member, if there is one.
+    mutating func endWait(for peer: MemberID) {
+        guard let position = failed.firstIndex(where: { $0.peer == peer && $0.retryAt != nil }) else { return }
+        failed[position].retryAt = .distantPast
+    }
+
+    mutating func succeeded(_ peer: MemberID) { failed.removeAll { $0.peer == peer } }
+
+    /// The members whose wait is over. Each failure returns its member once.
+    mutating func takeDue(now: Instant) -> [MemberID] {
+        var due: [MemberID] = []
+        for position in failed.indices {
+            guard let retryAt = failed[position].retryAt, retryAt <= now else { continue }
+            failed[position].retryAt = nil
+            due.append(failed[position].peer)
+        }
+        return due
+    }
+
+    mutating func keep(_ members: [MemberID]) { failed.removeAll { !members.contains($0.peer) } }
+
+    /// Forgets all failures. In a new term nothing has been sent yet.
+    mutating func removeAll() { failed = [] }
+}
+
+// Adapts the rate of snapshot transfers to the latency of clients.
+//
+// The input is the slowest request of each tick. Between transfers, the throttle learns what is usual. During a
+// transfer, a tick that is much slower halves the rate, and any other tick raises it by a quarter. The rate therefore
+// settles where about one tick in four has one slow request, which a busy member's 99th percentile hardly shows.
+
+/// The rate of a leader's snapshot transfers.
+struct SnapshotThrottle {
+    /// The lowest rate, in bytes per second. A transfer ends even if clients are slow for another reason.
+    static let minimumRate = 4 << 20
+    /// The first rate of a transfer while clients are active.
+    static let initialRate = 32 << 20
+    /// The highest rate while clients are active. From a higher one, slowing down would take too many ticks.
+    static let maxRate = 512 << 20
+    /// After this many ticks without a request, the rate has no limit.
+    static let idleTicks = 5
+    /// How many ticks with requests define the usual latency.
+    static let sampleTicks = 5...50
+
+    /// The slowest request of the last ticks that no transfer disturbed, oldest first.
+    private var samples: Deque<Duration> = []
+    private var slowest: Duration?
+    private var ticksWithoutRequest = idleTicks
+    private var rate = initialRate
+
+    /// The limit in bytes per second; nil for none.
+    var bytesPerSecond: Int? { ticksWithoutRequest < Self.idleTicks ? rate : nil }
+
+    /// Records how long a request has taken.
+    mutating func observe(_ latency: Duration) { slowest = max(slowest ?? .zero, latency) }
+
+    mutating func tick(isTransferring: Bool) {
+        if !isTransferring { rate = Self.initialRate }
+        guard let latency = slowest.take() else {
+            ticksWithoutRequest = min(ticksWithoutRequest + 1, Self.idleTicks)
+            return
+        }
+        // The lowest rate disturbs little. Learning from it follows a load that begins or grows during a transfer.
+        if !isTransferring || bytesPerSecond == Self.minimumRate {
+            if samples.count == Self.sampleTicks.upperBound { samples.removeFirst() }
+            samples.append(latency)
+        }
+        ticksWithoutRequest = 0
+        guard isTransferring else { return }
+        guard samples.count >= Self.sampleTicks.lowerBound else { return rate = Self.minimumRate }
+        let isLate = LatencySignal(.slowestRequests, undisturbed: samples).isLate(nanoseconds: latency.wholeNanoseconds)
+        rate = isLate ? max(rate / 2, Self.minimumRate) : min(rate + rate / 4, Self.maxRate)
     }
 }

@@ -74,3 +74,63 @@ package struct Caller: Hashable, Sendable {
         }
     }
 }
+
+/// The name of a user or role. As in etcd, two names are equal only if their bytes are. Strings in Swift are also equal
+/// if they encode the same character in two ways, and so one user could impersonate another.
+package struct AuthName: Hashable, Comparable, Sendable, ExpressibleByStringLiteral, CustomStringConvertible {
+    package let text: String
+
+    package init(_ text: String) { self.text = text }
+    package init(stringLiteral text: String) { self.text = text }
+
+    package var isEmpty: Bool { text.isEmpty }
+    package var description: String { text }
+
+    package static func == (left: Self, right: Self) -> Bool {
+        var left = left.text
+        var right = right.text
+        return left.withUTF8 { left in right.withUTF8 { left.elementsEqual($0) } }
+    }
+
+    package static func < (left: Self, right: Self) -> Bool {
+        left.text.utf8.lexicographicallyPrecedes(right.text.utf8)
+    }
+
+    package func hash(into hasher: inout Hasher) {
+        var text = text
+        text.withUTF8 { hasher.combine(bytes: UnsafeRawBufferPointer($0)) }
+    }
+}
+
+/// Somebody who has permissions: a user of the cluster, or an external user, of whom the cluster has no record.
+package struct Principal: Hashable, Sendable, ExpressibleByStringLiteral {
+    package let name: AuthName
+    /// Nil for a user of the cluster.
+    package let externalRoles: ExternalRoles?
+
+    package init(name: AuthName, externalRoles: ExternalRoles? = nil) {
+        self.name = name
+        self.externalRoles = externalRoles
+    }
+
+    package init(stringLiteral name: String) { self.init(name: AuthName(name)) }
+
+    /// Nil for an external user. The cluster does not learn when it loses a role, so could not take its leases away.
+    var leaseOwner: AuthName? { externalRoles == nil ? name : nil }
+}
+
+/// The roles of the cluster that a plugin has given to an external user. They stay encoded, because apply seldom needs them.
+package struct ExternalRoles: Hashable, Sendable {
+    /// No UTF-8 text has this byte.
+    static let separator: UInt8 = 0xFF
+
+    /// A separator, and then each name with a separator after it.
+    let encoded: [UInt8]
+
+    package init(_ names: [String]) { encoded = [Self.separator] + names.flatMap { Array($0.utf8) + [Self.separator] } }
+    init(encoded: UnsafeRawBufferPointer) { self.encoded = Array(encoded) }
+
+    package var names: [AuthName] {
+        encoded.split(separator: Self.separator).map { AuthName(String(decoding: $0, as: UTF8.self)) }
+    }
+}

@@ -3,6 +3,7 @@ import CMoonraftSupport
 import Glibc
 import MoonraftBase
 import MoonraftDisk
+import MoonraftKVCodec
 
 /// Space statistics of a backend.
 package struct BackendSizes: Equatable, Sendable {
@@ -206,5 +207,139 @@ package final class Backend: Sendable {
             throw error
         }
         try onBackendDisk { () throws(DiskError) in try disk.close(file) }
+    }
+}
+
+extension Backend {
+    package typealias AddPair = (BackendBucket, UnsafeRawBufferPointer, UnsafeRawBufferPointer)
+        throws(BackendFileError) -> Void
+
+    /// The size of the buffer for pairs. Each time it is full, one durable transaction follows.
+    private static let batchBytes = 32 << 20
+
+    /// Fills a new backend with the pairs of another file. Its records must ascend.
+    ///
+    /// - Parameter author: gives that of each record, in their order.
+    package func fill(
+        author: @escaping (RevisionKey) -> [UInt8] = { _ in [] },
+        _ read: (@escaping AddPair) throws(BackendFileError) -> Void
+    ) throws {
+        var batch = PairBatch()
+        var failure: BackendError?
+        do throws(BackendFileError) {
+            try read { [self] bucket, key, value throws(BackendFileError) in
+                batch.add(bucket, key, value, author: bucket == .key ? RevisionKey(key).map(author) ?? [] : [])
+                guard batch.bytes.count >= Self.batchBytes else { return }
+                do throws(BackendError) { try batch.write(to: self) } catch {
+                    failure = error
+                    throw BackendFileError("bucket \(bucket.name)", "\(error)")
+                }
+            }
+        } catch {
+            if let failure { throw failure }
+            throw error
+        }
+        try batch.write(to: self)
+    }
+}
+
+/// Pairs in one contiguous buffer.
+private struct PairBatch {
+    private(set) var bytes: [UInt8] = []
+    private var pairs: [(bucket: BackendBucket, keyBytes: Int, valueBytes: Int, authorBytes: Int)] = []
+
+    mutating func add(
+        _ bucket: BackendBucket, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, author: [UInt8]
+    ) {
+        bytes.append(contentsOf: key)
+        bytes.append(contentsOf: value)
+        bytes += author
+        pairs.append((bucket, key.count, value.count, author.count))
+    }
+
+    /// Writes and removes all pairs.
+    mutating func write(to backend: Backend) throws(BackendError) {
+        try bytes.withRawBytes { bytes throws(BackendError) in
+            try backend.update { transaction throws(BackendError) in
+                var start = 0
+                for pair in pairs {
+                    let middle = start + pair.keyBytes
+                    let end = middle + pair.valueBytes
+                    // Only the records sort after everything that the backend already has.
+                    try transaction.put(
+                        pair.bucket, key: UnsafeRawBufferPointer(rebasing: bytes[start..<middle]),
+                        value: UnsafeRawBufferPointer(rebasing: bytes[middle..<end]),
+                        author: UnsafeRawBufferPointer(rebasing: bytes[end..<end + pair.authorBytes]),
+                        append: pair.bucket == .key)
+                    start = end + pair.authorBytes
+                }
+            }
+        }
+        bytes.removeAll(keepingCapacity: true)
+        pairs.removeAll(keepingCapacity: true)
+    }
+}
+
+/// The limits of a backend.
+package struct BackendConfiguration: Sendable {
+    /// The largest size of the file in bytes, rounded up to whole pages. This only reserves address space; the file
+    /// grows as it is used. The size is fixed while the backend is open, because LMDB would move the mapping while
+    /// readers use it. Choose the quota plus room for pinned pages.
+    package var mapBytes: UInt64
+    /// The maximum number of readers that can exist at the same time.
+    package var maxReaders: UInt32
+    /// How much the file may grow during a ``LongRead``, in bytes. Nil: to twice its content or by 64 MiB, whichever is more,
+    /// but at most by a quarter of the map. In any case the read ends before the map or the disk is full.
+    package var maxGrowthUnderSnapshot: UInt64?
+    /// Whether new records are compressed where that saves space.
+    package var compression = true
+    /// The memory of the process, in which the system also caches the file (``PageCache``).
+    package var memoryBytes = Int.max
+    /// A ``LongRead`` without progress for this long is ended (`storage.reader-timeout`).
+    package var readerTimeout: Duration = .seconds(30)
+
+    package init(mapBytes: UInt64 = 64 << 30, maxReaders: UInt32 = 126) {
+        self.mapBytes = mapBytes
+        self.maxReaders = maxReaders
+    }
+}
+
+/// The named databases: one for each bucket of etcd's backend (etcd server/storage/schema/bucket.go).
+///
+/// The raw value is the index in all arrays that have one element per bucket. The cases are sorted by name, which
+/// is also the order of `Backend.hash`.
+package enum BackendBucket: Int, CaseIterable, Sendable {
+    /// LMDB's limit on the length of keys in Debian's build.
+    static let maxKeyBytes = 511
+
+    case alarm
+    case auth
+    case authRoles
+    case authUsers
+    case cluster
+    /// Maps a revision (`RevisionKey`) to an encoded `mvccpb.KeyValue`.
+    case key
+    case lease
+    case members
+    case membersRemoved
+    /// Applied index, term, compaction revisions, and the format version of this backend.
+    case meta
+    case plugins
+
+    /// The name of the database in the file.
+    package var name: String {
+        switch self {
+        case .alarm: "alarm"
+        case .auth: "auth"
+        case .authRoles: "authRoles"
+        case .authUsers: "authUsers"
+        case .cluster: "cluster"
+        case .key: "key"
+        case .lease: "lease"
+        case .members: "members"
+        case .membersRemoved: "members_removed"
+        case .meta: "meta"
+        case .plugins: "plugins"
+        }
     }
 }

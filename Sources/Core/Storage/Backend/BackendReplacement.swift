@@ -2,6 +2,7 @@
 // written twice, and a crash leaves either the old or the new file.
 
 import CMoonraftLMDB
+import Glibc
 import MoonraftDisk
 
 /// A new file that is in place on disk but not active: until `activate`, readers still see the old state. Nothing
@@ -38,7 +39,7 @@ extension Backend {
             try disk.rename(file, to: BackendFiles.data(path))
             try disk.synchronizeDirectory(path)
             try disk.synchronizeDirectory(directory)
-            // The new environment needs its own lock file (BackendEnvironments.swift).
+            // The new environment needs its own lock file (BackendEnvironment.swift).
             if try disk.list(path).contains(BackendFiles.lockName) { try disk.remove(BackendFiles.lock(path)) }
             // A full disk has no room for another one, but a rebuild has left its own.
             if directory == BackendFiles.rebuild(path) {
@@ -73,4 +74,43 @@ package final class ReplacedFile: Sendable {
     init(_ environment: BackendEnvironment) { self.environment = environment }
 
     package var descriptor: Int32 { environment.descriptor }
+}
+
+/// The files in a backend's directory.
+package enum BackendFiles {
+    static let dataName = "data.mdb"
+    static let lockName = "lock.mdb"
+    private static let lockBytesPerReader: UInt64 = 64
+
+    package static func data(_ directory: String) -> String { directory + "/" + dataName }
+
+    static func lock(_ directory: String) -> String { directory + "/" + lockName }
+
+    /// Gives a new lock file its blocks. LMDB writes it through a memory map, so a full disk would raise SIGBUS.
+    static func allocateLock(_ directory: String, readers: UInt32) throws(DiskError) {
+        var status = stat()
+        let exists = stat(lock(directory), &status) == 0
+        if exists, status.st_blocks > 0 { return }
+        let disk = PosixDisk()
+        do throws(DiskError) {
+            let file = try disk.open(lock(directory), exists ? .readWrite : .createNew)
+            defer { try? disk.close(file) }
+            try disk.preallocate(file, size: UInt64(readers) * lockBytesPerReader)
+        } catch {
+            // LMDB reports the other errors, if they matter.
+            if error.reason == .system(ENOSPC) { throw error }
+        }
+    }
+
+    /// The directory of a rebuild. The new file needs a directory of its own: LMDB records in a file whether it was
+    /// opened without one, and the check at start does not know such files.
+    package static func rebuild(_ directory: String) -> String { directory + "/rebuild" }
+
+    /// Removes a rebuild, for example one that a crash left behind. Usually there is none.
+    package static func removeRebuild(_ directory: String) {
+        let disk = PosixDisk()
+        try? disk.remove(data(rebuild(directory)))
+        try? disk.remove(lock(rebuild(directory)))
+        _ = rmdir(rebuild(directory))
+    }
 }

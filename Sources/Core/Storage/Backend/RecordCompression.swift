@@ -9,6 +9,7 @@
 // and 19 microseconds to compress one, and 1.1 and 6.6 to decompress it, on a virtual machine with two cores. They
 // leave 0.36 and 0.31 of the bytes.
 
+import CMoonraftLZ4
 import CMoonraftSupport
 import MoonraftKVCodec
 
@@ -212,5 +213,138 @@ private struct ScratchBuffer: ~Copyable {
             memory = .allocate(byteCount: count + count / 4, alignment: 8)
         }
         return UnsafeMutableRawBufferPointer(rebasing: memory[..<count])
+    }
+}
+
+/// Skips most attempts to compress while all of them fail, as with encrypted values. One success ends that.
+///
+/// It counts bytes, so many short values that fail do not keep a long one from being tried.
+struct CompressionBackoff {
+    /// So many attempts in a row may fail without consequence.
+    static let toleratedFailures = 16
+    /// After each further failure, this many times its bytes are skipped.
+    static let skipFactor = 7
+
+    private var failures = 0
+    private var bytesToSkip = 0
+
+    mutating func skips(bytes: Int) -> Bool {
+        guard bytes <= bytesToSkip else { return false }
+        bytesToSkip -= bytes
+        return true
+    }
+
+    mutating func noteAttempt(bytes: Int, succeeded: Bool) {
+        failures = succeeded ? 0 : failures + 1
+        bytesToSkip = failures > Self.toleratedFailures ? Self.skipFactor * bytes : 0
+    }
+}
+
+/// Text that most objects of Kubernetes contain, above all in their `managedFields`. LZ4 refers to it as if it preceded each value.
+/// It is not learned from a member's data, because it would then keep parts of deleted secrets.
+///
+/// It is a part of the format. Any change makes stored records unreadable.
+package enum CompressionDictionary {
+    package static let bytes = Array(text.utf8.filter { $0 != UInt8(ascii: "\n") })
+
+    private static let text = #"""
+        kubelet has sufficient memory available kubelet has no disk pressure kubelet has sufficient PID available
+        kubelet is posting ready status Deployment has minimum availability.  has successfully progressed. Scaled up
+        replica set  Successfully assigned  Container image   already present on machine Successfully pulled image
+        Created container:  Started container  Stopping container  Created pod:  containers with unready status: [
+        hugepages-1Gi hugepages-2Mi ephemeral-storage InternalIP Hostname beta.kubernetes.io/arch
+        topology.kubernetes.io/region topology.kubernetes.io/zone node.kubernetes.io/instance-type
+        volumes.kubernetes.io/controller-managed-attach-detach node.alpha.kubernetes.io/ttl registry.k8s.io/
+        docker.io/library/ KubeletHasSufficientMemory KubeletHasNoDiskPressure KubeletHasSufficientPID KubeletReady
+        rbac.authorization.k8s.io/v1 flowcontrol.apiserver.k8s.io/v1 discovery.k8s.io/v1 EndpointSlice
+        endpointslice-controller.k8s.io endpointslice.kubernetes.io/managed-by kubernetes.io/service-name
+        endpoints.kubernetes.io/last-change-trigger-time coordination.k8s.io/v1 kube-node-lease kube-system
+        ServiceAccount ConfigMap StatefulSet DaemonSet Deployment RollingUpdate MinimumReplicasAvailable
+        NewReplicaSetAvailable deployment.kubernetes.io/desired-replicas deployment.kubernetes.io/max-replicas
+        kubectl-client-side-apply kubectl.kubernetes.io/last-applied-configuration batch.kubernetes.io/controller-uid
+        SuccessfulCreate ScalingReplicaSet replicaset-controller deployment-controller spec.containers{ events.k8s.io/v1
+        PreemptLowerPriority /dev/termination-log IfNotPresent ClusterFirst default-scheduler
+        /var/run/secrets/kubernetes.io/serviceaccount kube-api-access- kube-root-ca.crt metadata.namespace
+        node.kubernetes.io/not-ready Exists NoExecute node.kubernetes.io/unreachable NoSchedule Burstable BestEffort
+        Guaranteed containerd:// @sha256: ContainerCreating ContainersNotReady Pending Running Disabled ReplicaSet
+        apps/v1 kube-controller-manager kubelet Update FieldsV1
+        {"f:status":{"f:conditions":{"k:{\"type\":\"DiskPressure\"}":{"f:lastHeartbeatTime":{}},
+        "k:{\"type\":\"MemoryPressure\"}":{"f:lastHeartbeatTime":{}},
+        "k:{\"type\":\"PIDPressure\"}":{"f:lastHeartbeatTime":{}}},"f:images":{}}}
+        {"f:spec":{"f:progressDeadlineSeconds":{},"f:replicas":{},"f:revisionHistoryLimit":{},"f:selector":{},
+        "f:strategy":{"f:rollingUpdate":{".":{},"f:maxSurge":{},"f:maxUnavailable":{}},"f:type":{}},"f:template":{}}}
+        {"f:status":{"f:availableReplicas":{},"f:conditions":{".":{},"k:{\"type\":\"Available\"}":{".":{},
+        "f:lastTransitionTime":{},"f:lastUpdateTime":{},"f:message":{},"f:reason":{},"f:status":{},"f:type":{}},
+        "k:{\"type\":\"Progressing\"}":{".":{},"f:lastTransitionTime":{},"f:lastUpdateTime":{},"f:message":{},
+        "f:reason":{},"f:status":{},"f:type":{}}},"f:fullyLabeledReplicas":{},"f:observedGeneration":{},
+        "f:readyReplicas":{},"f:replicas":{},"f:unavailableReplicas":{},"f:updatedReplicas":{}}}
+        {"f:spec":{"f:acquireTime":{},"f:holderIdentity":{},"f:leaseDurationSeconds":{},"f:leaseTransitions":{},
+        "f:renewTime":{}}}
+        {"f:count":{},"f:firstTimestamp":{},"f:involvedObject":{},"f:lastTimestamp":{},"f:message":{},"f:reason":{},
+        "f:reportingComponent":{},"f:reportingInstance":{},"f:source":{"f:component":{},"f:host":{}},"f:type":{}}
+        {"f:metadata":{"f:annotations":{".":{},"f:deployment.kubernetes.io/revision":{},"f:prometheus.io/port":{},
+        "f:prometheus.io/scrape":{}},"f:generateName":{},"f:labels":{".":{},"f:app.kubernetes.io/component":{},
+        "f:app.kubernetes.io/instance":{},"f:app.kubernetes.io/managed-by":{},"f:app.kubernetes.io/name":{},
+        "f:app.kubernetes.io/part-of":{},"f:app.kubernetes.io/version":{},"f:controller-revision-hash":{},
+        "f:helm.sh/chart":{},"f:pod-template-hash":{}},"f:ownerReferences":{".":{},"k:{\"uid\":\"\"}":{}}},
+        "f:spec":{"f:affinity":{".":{},"f:podAntiAffinity":{".":{},
+        "f:preferredDuringSchedulingIgnoredDuringExecution":{}}},"f:containers":{"k:{\"name\":\"\"}":{".":{},
+        "f:args":{},"f:command":{},"f:env":{".":{},"k:{\"name\":\"\"}":{".":{},"f:name":{},"f:value":{}},
+        "k:{\"name\":\"POD_NAME\"}":{".":{},"f:name":{},"f:valueFrom":{".":{},"f:fieldRef":{},"f:secretKeyRef":{}}}},
+        "f:image":{},"f:imagePullPolicy":{},"f:livenessProbe":{".":{},"f:failureThreshold":{},"f:httpGet":{".":{},
+        "f:path":{},"f:port":{},"f:scheme":{}},"f:initialDelaySeconds":{},"f:periodSeconds":{},"f:successThreshold":{},
+        "f:timeoutSeconds":{}},"f:name":{},"f:ports":{".":{},"k:{\"containerPort\":8080,\"protocol\":\"TCP\"}":{".":{},
+        "f:containerPort":{},"f:name":{},"f:protocol":{}}},"f:readinessProbe":{".":{},"f:failureThreshold":{},
+        "f:httpGet":{".":{},"f:path":{},"f:port":{},"f:scheme":{}},"f:initialDelaySeconds":{},"f:periodSeconds":{},
+        "f:successThreshold":{},"f:timeoutSeconds":{}},"f:resources":{".":{},"f:limits":{".":{},"f:cpu":{},
+        "f:memory":{}},"f:requests":{".":{},"f:cpu":{},"f:memory":{}}},"f:securityContext":{".":{},
+        "f:allowPrivilegeEscalation":{},"f:capabilities":{".":{},"f:drop":{}},"f:readOnlyRootFilesystem":{},
+        "f:runAsNonRoot":{}},"f:terminationMessagePath":{},"f:terminationMessagePolicy":{},"f:volumeMounts":{".":{},
+        "k:{\"mountPath\":\"/\"}":{".":{},"f:mountPath":{},"f:name":{},"f:readOnly":{}}}}},"f:dnsPolicy":{},
+        "f:enableServiceLinks":{},"f:nodeSelector":{},"f:restartPolicy":{},"f:schedulerName":{},"f:securityContext":{},
+        "f:serviceAccount":{},"f:serviceAccountName":{},"f:terminationGracePeriodSeconds":{},"f:tolerations":{},
+        "f:volumes":{".":{},"k:{\"name\":\"\"}":{".":{},"f:configMap":{".":{},"f:defaultMode":{},"f:name":{}},
+        "f:emptyDir":{},"f:name":{},"f:secret":{".":{},"f:defaultMode":{},"f:secretName":{}}}}}}
+        {"f:status":{"f:conditions":{".":{},"k:{\"type\":\"ContainersReady\"}":{".":{},"f:lastProbeTime":{},
+        "f:lastTransitionTime":{},"f:observedGeneration":{},"f:status":{},"f:type":{}},
+        "k:{\"type\":\"Initialized\"}":{".":{},"f:lastProbeTime":{},"f:lastTransitionTime":{},
+        "f:observedGeneration":{},"f:status":{},"f:type":{}},"k:{\"type\":\"PodReadyToStartContainers\"}":{".":{},
+        "f:lastProbeTime":{},"f:lastTransitionTime":{},"f:observedGeneration":{},"f:status":{},"f:type":{}},
+        "k:{\"type\":\"PodScheduled\"}":{".":{},"f:lastProbeTime":{},"f:lastTransitionTime":{},
+        "f:observedGeneration":{},"f:status":{},"f:type":{}},"k:{\"type\":\"Ready\"}":{".":{},"f:lastProbeTime":{},
+        "f:lastTransitionTime":{},"f:observedGeneration":{},"f:status":{},"f:type":{}}},"f:containerStatuses":{},
+        "f:hostIP":{},"f:hostIPs":{},"f:observedGeneration":{},"f:phase":{},"f:podIP":{},"f:podIPs":{".":{},
+        "k:{\"ip\":\"10.\"}":{".":{},"f:ip":{}}},"f:startTime":{}}}
+        """#
+}
+
+/// Compresses and decompresses bytes with LZ4 and the ``CompressionDictionary``. Lengths must fit into 31 bits.
+enum ValueCodec {
+    /// A longer value gains little from the dictionary, and LZ4 is up to twice as fast without it.
+    private static let maxBytesWithDictionary = 24 << 10
+
+    // These are only read, and never freed.
+    nonisolated(unsafe) private static let dictionary = {
+        let bytes = UnsafeMutableRawBufferPointer.allocate(byteCount: CompressionDictionary.bytes.count, alignment: 8)
+        bytes.copyBytes(from: CompressionDictionary.bytes)
+        return UnsafeRawBufferPointer(bytes)
+    }()
+    nonisolated(unsafe) private static let lz4Index = moonraft_lz4_index(
+        dictionary.baseAddress, Int32(dictionary.count))
+
+    /// - Returns: the length of the result; nil if it does not fit.
+    static func compress(_ plain: UnsafeRawBufferPointer, to target: UnsafeMutableRawBufferPointer) -> Int? {
+        let index = plain.count <= maxBytesWithDictionary ? lz4Index : nil
+        let count = moonraft_lz4_compress(
+            index, plain.baseAddress, Int32(plain.count), target.baseAddress, Int32(target.count))
+        return count > 0 ? Int(count) : nil
+    }
+
+    /// - Returns: whether `stored` is well-formed and fills `target` exactly.
+    static func decompress(_ stored: UnsafeRawBufferPointer, to target: UnsafeMutableRawBufferPointer) -> Bool {
+        let count = LZ4_decompress_safe_usingDict(
+            stored.baseAddress, target.baseAddress, Int32(stored.count), Int32(target.count),
+            dictionary.baseAddress, Int32(dictionary.count))
+        return count == target.count
     }
 }

@@ -1,4 +1,5 @@
 import MoonraftBase
+import MoonraftDisk
 
 /// The owner of a log. It is stored in every segment and fixed when the log is created.
 package struct WALMetadata: Equatable, Sendable {
@@ -113,4 +114,89 @@ package struct WALStatistics: Equatable, Sendable {
     package var segmentsCut: UInt64 = 0
     package var segmentsRecycled: UInt64 = 0
     package var segmentsRemoved: UInt64 = 0
+}
+
+/// The limits of a log.
+package struct WALConfiguration: Sendable {
+    /// The size of a segment file in bytes: a multiple of 8 from 512 to 1 GiB. It limits the largest entry
+    /// (`maxEntryBytes`), the unused space at the end of the log, and the work of one `truncate`.
+    package var segmentBytes: Int
+    /// A smaller size for a small disk, in whole blocks. Only a segment that begins with a larger entry exceeds it, so the
+    /// disk of a member does not decide which entries it can take.
+    package var reducedSegmentBytes: Int?
+    /// The maximum number of encoded bytes held before `flush`. When an append reaches this limit, it writes them out
+    /// but does not sync them.
+    package var bufferBytes: Int
+
+    package init(segmentBytes: Int = 64 << 20, bufferBytes: Int = 4 << 20) {
+        self.segmentBytes = segmentBytes
+        self.bufferBytes = bufferBytes
+    }
+
+    /// The size of a new segment file.
+    package var fileBytes: Int { reducedSegmentBytes ?? segmentBytes }
+
+    /// The largest payload of an entry: it must fit into an empty segment with its header and the end record.
+    package var maxEntryBytes: Int {
+        segmentBytes - WALFormat.segmentHeaderBytes - WALFormat.endRecordBytes
+            - WALFormat.recordHeaderBytes - WALFormat.entryFieldsBytes
+    }
+}
+
+/// Why the log cannot be opened or used.
+package enum WALError: Error, Equatable, Sendable {
+    /// A disk operation failed. The log is then unusable: stop the process, and trust only what the next replay
+    /// reads.
+    case disk(DiskError)
+    /// An earlier operation failed with this error.
+    case poisoned(DiskError)
+    /// Data is missing or damaged.
+    case corrupt(segment: String, offset: UInt64, reason: String)
+    /// The log no longer has the entries that the state machine needs next. Either of them may be at fault.
+    case beginsTooLate(segment: String, firstIndex: UInt64, needed: UInt64)
+    /// Written by another release.
+    case unsupportedVersion(segment: String, found: UInt32)
+    /// There is no log in the directory.
+    case missing(directory: String)
+    /// There already is a log in the directory.
+    case exists(directory: String)
+    /// The entry does not fit into a segment. Nothing was appended.
+    case entryTooLarge(bytes: Int, limit: Int)
+    case invalidConfiguration(String)
+}
+
+extension WALError: CustomStringConvertible {
+    /// One line for the log: what failed, where, and why.
+    package var description: String {
+        switch self {
+        case .disk(let error):
+            return "write-ahead log: \(error)"
+        case .poisoned(let error):
+            return "write-ahead log: unusable after an earlier failure: \(error)"
+        case .corrupt(let segment, let offset, let reason):
+            return "write-ahead log: segment \(segment) is damaged at byte \(offset): \(reason)"
+        case .beginsTooLate(let segment, let firstIndex, let needed):
+            return "write-ahead log: the log begins at index \(firstIndex) in segment \(segment), "
+                + "but the state machine needs entries from \(needed) on"
+        case .unsupportedVersion(let segment, let found):
+            return "write-ahead log: segment \(segment) \(StoredFormats.problem(ofLog: found))"
+        case .missing(let directory):
+            return "write-ahead log: no log in \"\(directory)\""
+        case .exists(let directory):
+            return "write-ahead log: \"\(directory)\" already holds a log"
+        case .entryTooLarge(let bytes, let limit):
+            return "write-ahead log: entry of \(bytes) bytes; at most \(limit) fit into a segment"
+        case .invalidConfiguration(let reason):
+            return "write-ahead log: \(reason)"
+        }
+    }
+}
+
+/// Runs disk operations and turns their errors into log errors.
+func onDisk<Result>(_ body: () throws(DiskError) -> Result) throws(WALError) -> Result {
+    do throws(DiskError) {
+        return try body()
+    } catch {
+        throw .disk(error)
+    }
 }

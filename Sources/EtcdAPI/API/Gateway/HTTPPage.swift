@@ -1,7 +1,9 @@
 // The paths of the client port. Access rules and the router both work from this value, so they cannot disagree about
 // what a path means.
 
+import MoonraftBase
 import MoonraftRPC
+import SwiftProtobuf
 
 /// Web pages of a module, below `/NAME/` on the client port. They are served without authentication.
 package struct PageDirectory: Sendable {
@@ -76,5 +78,31 @@ enum HTTPPage: Equatable {
         case .health, .metrics, .livez, .readyz: true
         case .gateway, .version, .plugins, .pluginReload, .added, .v2, .unknown: false
         }
+    }
+}
+
+// `GET /plugins` and `POST /plugins/reload`. Each becomes a call of the Plugins service, which checks the caller.
+
+/// Sends the JSON text that a call returns as the body of an HTTP response. Confined to its event loop.
+final class PluginPageCall: CallTransport {
+    private let responder: HTTPResponder
+    private var body: [UInt8] = []
+
+    init(_ responder: HTTPResponder) { self.responder = responder }
+
+    var isWritable: Bool { true }
+
+    func send(_ message: UnsafeRawBufferPointer) {
+        let text: Google_Protobuf_StringValue? = try? decodeMessage(message)
+        body = Array((text?.value ?? "").utf8)
+    }
+
+    func finish(_ status: RPCStatus, trailers: [(String, String)]) {
+        responder.onClose = nil
+        if status.code == .ok { return responder.respond(200, headers: GatewayCall.jsonHeaders, body: body) }
+        responder.respond(
+            status.httpStatus,
+            headers: [("Content-Type", "text/plain; charset=utf-8"), ("X-Content-Type-Options", "nosniff")],
+            body: Array("\(status.message)\n".utf8))
     }
 }

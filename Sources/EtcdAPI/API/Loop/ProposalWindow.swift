@@ -5,6 +5,7 @@ import MoonraftNode
 import MoonraftRPC
 import MoonraftReplica
 import MoonraftStateMachine
+import NIOConcurrencyHelpers
 import NIOCore
 
 /// Gets slots in the ``SharedWindow`` for the entries of one event loop. Confined to that loop.
@@ -99,4 +100,136 @@ final class ProposalWindow {
 extension APIOptions {
     /// As many operations on single keys as `limits.max-txn-ops` allows in three lists are free.
     var allowedTxnSteps: Int { maxTxnSteps + 3 * maxTxnOps * OperationCost.writeSteps }
+}
+
+// The log, the disks and the links between members serve entries in order. So a small write can pass large ones only before it
+// is proposed, and the queues behind that point must stay short.
+
+/// Finds the least amount of entries in flight that keeps the log busy, from their latency, as TCP Vegas does. It reads no clock.
+struct WindowController {
+    static let minBytes = 128 << 10
+
+    private(set) var bytes = WindowController.minBytes
+    private let maxBytes: Int
+    private var signal = LatencySignal(.proposals)
+    private var shrunkAt = NIODeadline.distantPast
+
+    init(maxBytes: Int) { self.maxBytes = max(maxBytes, Self.minBytes) }
+
+    /// Whether an entry with this latency has waited too long behind others.
+    func isLate(_ latency: TimeAmount) -> Bool { signal.isLate(nanoseconds: latency.nanoseconds) }
+
+    /// Whether an entry with this latency has waited far too long behind others.
+    func isVeryLate(_ latency: TimeAmount) -> Bool { signal.isVeryLate(nanoseconds: latency.nanoseconds) }
+
+    /// - Parameter isFull: whether entries wait for the window.
+    mutating func applied(cost: Int, proposedAt: NIODeadline, now: NIODeadline, isFull: Bool) {
+        let latency = now - proposedAt
+        signal.observe(nanoseconds: latency.nanoseconds, now: Instant(now))
+        if !isLate(latency) {
+            // A window that is not needed shrinks, so that the next burst does not find it wide open.
+            bytes += isFull ? cost / 4 : -cost / 16
+        } else if proposedAt >= shrunkAt {
+            // The entries that were under way by then say nothing about the new size.
+            shrunkAt = now
+            bytes /= 2
+        }
+        bytes = min(max(bytes, Self.minBytes), maxBytes)
+    }
+}
+
+/// The capacity for entries on their way through the log, which the clients of all event loops share. It reads no clock.
+///
+/// Unchecked: guarded by `lock`.
+final class SharedWindow: @unchecked Sendable {
+    /// The capacity that one entry holds. Release it exactly once.
+    struct Slot: Sendable {
+        fileprivate var permit: FairSemaphore.Permit
+        fileprivate let cost: Int
+        /// The latency of the entry counts from here.
+        var grantedAt: NIODeadline
+    }
+
+    /// What each flow may have in flight whatever the others do: some hundred small entries.
+    static let reservedBytes = 256 << 10
+    private static let maxPause = TimeAmount.milliseconds(100)
+
+    private let lock = NIOLock()
+    private let isBacklogged: @Sendable () -> Bool
+    private let onLateWrite: @Sendable () -> Void
+    private let capacity: FairSemaphore
+    private var controller: WindowController
+    /// The last entry that was very late although it was within its flow's reserved capacity.
+    private var lastLate: (flow: Flow, at: NIODeadline)?
+    private var pauseEnd = NIODeadline.distantPast
+
+    /// - Parameters:
+    ///   - isBacklogged: whether too many records wait for the database. The log is quicker than the database, so that must close
+    ///     the window too.
+    ///   - onLateWrite: called for each late entry that was within its flow's reserved capacity.
+    init(maxBytes: Int, isBacklogged: @escaping @Sendable () -> Bool, onLateWrite: @escaping @Sendable () -> Void = {})
+    {
+        self.isBacklogged = isBacklogged
+        self.onLateWrite = onLateWrite
+        controller = WindowController(maxBytes: maxBytes)
+        capacity = FairSemaphore(
+            sharedLimit: controller.bytes, reservedAmount: Self.reservedBytes,
+            reservedLimit: max(maxBytes, 8 * Self.reservedBytes))
+    }
+
+    /// Nil if the caller must ``wait(for:in:now:then:)``.
+    func acquire(_ cost: Int, for flow: Flow, now: NIODeadline) -> Slot? {
+        lock.withLock {
+            resize(now)
+            return capacity.acquire(cost, for: flow).map { Slot(permit: $0, cost: cost, grantedAt: now) }
+        }
+    }
+
+    /// - Parameter resume: called on any thread, and must not use the window. It gets nil if the wait has been ended.
+    func wait(for cost: Int, in flow: Flow, now: NIODeadline, then resume: @escaping @Sendable (Slot?) -> Void) {
+        lock.withLock {
+            capacity.wait(for: cost, in: flow, now: now) { permit in
+                resume(permit.map { Slot(permit: $0, cost: cost, grantedAt: now) })
+            }
+        }
+    }
+
+    /// Corrects a slot whose cost was an estimate.
+    func raise(_ slot: inout Slot, to cost: Int) { lock.withLock { capacity.raise(&slot.permit, to: cost) } }
+
+    func release(_ slot: Slot, wasApplied: Bool, now: NIODeadline) {
+        lock.withLock {
+            if wasApplied {
+                controller.applied(cost: slot.cost, proposedAt: slot.grantedAt, now: now, isFull: capacity.hasWaiters)
+                pauseIfOthersSuffer(after: slot, now)
+            }
+            resize(now)
+            capacity.release(slot.permit)
+        }
+    }
+
+    /// Ends the waits that are too long, and looks whether the database has caught up or a pause has ended.
+    func poll(endingWaitsBegunBefore time: NIODeadline, now: NIODeadline) {
+        lock.withLock {
+            capacity.endWaits(begunBefore: time)
+            resize(now)
+        }
+    }
+
+    /// One large entry can be more than the smallest window. If it has kept another flow's small entries waiting, the next one
+    /// follows only after half of its time.
+    private func pauseIfOthersSuffer(after slot: Slot, _ now: NIODeadline) {
+        let latency = now - slot.grantedAt
+        if slot.permit.isReserved, controller.isLate(latency) { onLateWrite() }
+        guard controller.isVeryLate(latency) else { return }
+        if slot.permit.isReserved { return lastLate = (slot.permit.flow, now) }
+        guard let lastLate, lastLate.flow != slot.permit.flow, lastLate.at + Self.maxPause > slot.grantedAt else {
+            return
+        }
+        pauseEnd = now + min(.nanoseconds(latency.nanoseconds / 2), Self.maxPause)
+    }
+
+    private func resize(_ now: NIODeadline) {
+        capacity.sharedLimit = isBacklogged() || now < pauseEnd ? 0 : controller.bytes
+    }
 }

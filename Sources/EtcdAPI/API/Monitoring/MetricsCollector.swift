@@ -1,5 +1,6 @@
 // Collects the data for `/metrics` from the threads that own it.
 
+import CMoonraftSupport
 import MoonraftAPIOptions
 import MoonraftAdminWire
 import MoonraftBase
@@ -123,4 +124,95 @@ extension Metric {
         "moonraft_client_connections_limit", "The most client connections.")
     package static let quotaBytes = gauge(
         "etcd_server_quota_backend_bytes", "Current backend storage quota size in bytes.")
+}
+
+/// The metrics of the memory budget and of the clients' pool (docs/operating/sizing.md).
+struct MemoryMetrics: StatusSource {
+    let budget: MemoryBudget
+    let pool: MemoryPool
+
+    func writeMetrics(to out: inout Exposition) {
+        out.write(.memoryBudgetBytes, budget.bytes)
+        out.write(.memoryPoolBytes, pool.limit)
+        let usage = pool.usage
+        out.write(.memoryPoolUsedBytes, MemoryKind.allCases) {
+            ([("kind", "\($0)")], Double(usage[$0]))
+        }
+    }
+}
+
+extension Metric {
+    package static let memoryBudgetBytes = gauge(
+        "moonraft_memory_budget_bytes", "The memory from which the member sizes its queues (limits.memory).")
+    package static let memoryPoolBytes = gauge("moonraft_memory_pool_bytes", "The memory that all clients share.")
+    package static let memoryPoolUsedBytes = gauge(
+        "moonraft_memory_pool_used_bytes", "What clients hold of the memory pool.")
+}
+
+/// The metrics that Prometheus' client libraries export for every process.
+enum ProcessMetrics {
+    static func write(to out: inout Exposition) {
+        var statistics = moonraft_process_statistics()
+        guard moonraft_process_statistics_read(&statistics) == 0 else { return }
+        let cpu = Double(statistics.cpu_user_microseconds &+ statistics.cpu_system_microseconds) / 1e6
+        out.write(.cpuSeconds, cpu)
+        out.write(.residentMemoryBytes, statistics.resident_bytes)
+        out.write(.gauge("process_virtual_memory_bytes", "Virtual memory size in bytes."), statistics.virtual_bytes)
+        out.write(.openFiles, statistics.open_descriptors)
+        out.write(.maxOpenFiles, statistics.max_descriptors)
+        out.write(.gauge("os_fd_used", "The number of used file descriptors."), statistics.open_descriptors)
+        out.write(.gauge("os_fd_limit", "The file descriptor limit."), statistics.max_descriptors)
+        if statistics.start_time_seconds > 0 {
+            out.write(
+                .gauge("process_start_time_seconds", "Start time of the process since unix epoch in seconds."),
+                statistics.start_time_seconds)
+        }
+    }
+}
+
+extension Metric {
+    package static let cpuSeconds = counter(
+        "process_cpu_seconds_total", "Total user and system CPU time spent in seconds.")
+    package static let residentMemoryBytes = gauge("process_resident_memory_bytes", "Resident memory size in bytes.")
+    package static let openFiles = gauge("process_open_fds", "Number of open file descriptors.")
+    package static let maxOpenFiles = gauge("process_max_fds", "Maximum number of open file descriptors.")
+}
+
+/// The metrics of the watchers of all event loops.
+enum WatchMetrics {
+    static func write(_ loops: [LoopStatistics], to out: inout Exposition) {
+        out.write(
+            .gauge("etcd_debugging_mvcc_watch_stream_total", "Total number of watch streams."),
+            loops.reduce(0) { $0 + $1.watchStreams })
+        out.write(.watchers, loops.reduce(0) { $0 + $1.watchers })
+        out.write(
+            .gauge("etcd_debugging_mvcc_slow_watcher_total", "Total number of unsynced slow watchers."),
+            loops.reduce(0) { $0 + $1.slowWatchers })
+        out.write(
+            .counter("etcd_debugging_mvcc_events_total", "Total number of events sent by this member."),
+            loops.reduce(UInt64(0)) { $0 &+ $1.eventsSent })
+        out.write(
+            .gauge("etcd_debugging_mvcc_pending_events_total", "Total number of pending events to be sent."),
+            loops.reduce(0) { $0 + $1.pendingEvents })
+    }
+}
+
+extension Metric {
+    package static let watchers = gauge("etcd_debugging_mvcc_watcher_total", "Total number of watchers.")
+}
+
+/// A component that reports its own state. Any thread calls it, also an event loop, so it must not block.
+package protocol StatusSource: Sendable {
+    /// Adds its metrics to `/metrics`.
+    func writeMetrics(to out: inout Exposition)
+    /// Adds its part to the statistics that every user may see.
+    func addStatistics(to statistics: inout Moonraftpb_MemberStatistics)
+    /// Why the member is not ready for clients; nil if this component has no objection. `/readyz` fails with it.
+    var readinessProblem: String? { get }
+}
+
+extension StatusSource {
+    package func writeMetrics(to out: inout Exposition) {}
+    package func addStatistics(to statistics: inout Moonraftpb_MemberStatistics) {}
+    package var readinessProblem: String? { nil }
 }

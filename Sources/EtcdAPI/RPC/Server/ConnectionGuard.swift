@@ -125,3 +125,96 @@ extension RateBucket {
         takeWithoutRefill() || take(now: Instant(nanoseconds: now.uptimeNanoseconds))
     }
 }
+
+/// Why the server refused a connection, or ended one that exceeded a limit.
+package enum ConnectionRefusal: Int, CaseIterable, Sendable {
+    /// The limit on open connections was reached.
+    case limit
+    /// The peer did not send a complete request head in time.
+    case handshake
+    /// The peer read none of the server's output for too long.
+    case unread
+    /// The peer sent more pings than the keepalive policy allows.
+    case pings
+    /// The peer sent more cancelled calls, control frames or errors than one connection may.
+    case flood
+    /// The input is not valid HTTP.
+    case malformed
+    /// The TLS handshake failed.
+    case tls
+    /// The peer presented no certificate, or one that failed verification.
+    case certificate
+    /// The peer sent plaintext to a TLS port, or TLS to a plaintext port.
+    case scheme
+    /// Too many TLS handshakes were waiting.
+    case busy
+    /// The peer made no progress, and others needed the memory that it held.
+    case stalled
+
+    /// The name in metrics and log lines.
+    package var name: String { "\(self)" }
+}
+
+/// A refused connection, for the log.
+package struct RefusedConnection: Sendable {
+    package let reason: ConnectionRefusal
+    package let peer: PeerAddress
+    /// The message that the peer received. It may be empty.
+    package let message: String
+}
+
+/// The part of an ``OutcomeObserver`` that a loop needs.
+package protocol RefusalObserver: AnyObject {
+    func refused(_ connection: RefusedConnection)
+}
+
+/// A client that has connected and sent no request yet.
+///
+/// A transport below HTTP, such as TLS, reports here who the client is, or why it ends the connection. So this module
+/// needs to know nothing of TLS.
+///
+/// Unchecked: the event loop of the connection is the owner.
+package final class AcceptedClient: @unchecked Sendable {
+    package private(set) var peer: PeerAddress
+    private(set) var isRejected = false
+    /// Whether there is a transport below HTTP.
+    let isSecure: Bool
+    var acceptedAt: NIODeadline { share.acceptedAt }
+    let share: ClientShare
+    private let loop: ServerLoop
+
+    init(_ channel: any Channel, _ loop: ServerLoop, isSecure: Bool) {
+        self.isSecure = isSecure
+        peer = PeerAddress(channel.remoteAddress)
+        self.loop = loop
+        share = ClientShare(loop, peer: peer)
+    }
+
+    /// The transport has verified the client's certificate, which holds this common name.
+    package func verified(certificateName: String) {
+        loop.assertOwner()
+        peer.certificateName = certificateName
+        if !certificateName.isEmpty { share.memory.client = loop.clients.client(user: certificateName, roles: []) }
+    }
+
+    package func identify(as workload: WorkloadCertificate) {
+        loop.assertOwner()
+        peer.workload = workload
+    }
+
+    func markAsAdminSocket() {
+        peer.isAdminSocket = true
+        share.memory.client = loop.clients.client(at: peer)
+    }
+
+    /// The connection ends without a request. The first reason is counted and reported.
+    package func refused(_ reason: ConnectionRefusal, _ text: String) {
+        loop.assertOwner()
+        if isRejected { return }
+        isRejected = true
+        loop.refused(reason, peer, text)
+    }
+}
+
+/// Creates the handlers that precede the protocol handlers of an accepted connection, such as a TLS handler.
+package typealias ServerTransport = @Sendable (any Channel, AcceptedClient) throws -> [any ChannelHandler]

@@ -2,6 +2,7 @@
 
 import MoonraftBase
 import MoonraftText
+import NIOCore
 
 extension ServerCall {
     /// Completes a unary call with its one message and status OK.
@@ -159,4 +160,108 @@ extension RPCStatus {
     static let noRequestMessage = RPCStatus(
         .internal,
         "cardinality violation: received no request message from non-client-streaming RPC")
+}
+
+// A plain HTTP request takes the same path as a streaming call, but its bytes have no gRPC framing.
+
+extension ServerCall {
+    func beginPage(_ page: some CallHandler & PageStream) {
+        self.page = page
+        handler = page
+        state.begin(isUnary: false)
+    }
+
+    /// Whether the client must send the rest of its request soon.
+    var awaitsRequest: Bool { state.phase.awaitsRequest || (page != nil && !state.phase.requestHasEnded) }
+
+    /// Takes a part of the body.
+    func receivePage(_ chunk: UnsafeRawBufferPointer, _ connection: ServerConnection) {
+        if !memory.hasBody, memoryWaiter == nil { connection.consume(chunk.count, self) }
+        guard isOpen else { return }
+        if input.bytes.count + chunk.count > loop.configuration.maxHTTPBodyBytes {
+            page?.rejectBody()
+        } else if !reserve(chunk.count) {
+            finish(.unauthenticatedLimit)
+        } else {
+            append(chunk)
+            reserveBodyIfNeeded()
+        }
+    }
+
+    /// The whole request has arrived.
+    func endPage() {
+        let body = input.bytes
+        dropInput()
+        stopWaitingForBody()
+        guard case .halfClose = state.endRequest(hasRest: false), let page else { return }
+        var headers: [(name: String, value: String)] = metadata.strings.map {
+            ($0.name == ":authority" ? "host" : $0.name, $0.value)
+        }
+        if let type = page.contentType { headers.append(("content-type", type)) }
+        page.respond(body: body, headers: headers)
+    }
+
+    /// Queues a part of the response's body. Without bytes, only its head is sent.
+    func sendPage(_ bytes: ByteBuffer) {
+        guard isOpen else { return }
+        // The response may be a stream without an end. Like a gRPC stream, it must not count towards back-pressure.
+        memory.set(.bodies, to: 0)
+        if input.bytes.isEmpty {
+            memory.add(memory.held.calls, as: .subscriptions)
+            memory.set(.calls, to: 0)
+        }
+        if output.count == 0 { progressAt = loop.now }
+        bytes.withUnsafeReadableBytes { output.append(plain: $0) }
+        sent()
+    }
+}
+
+// A response message that is produced while the client reads it.
+
+extension ServerCall {
+    /// Begins a message. Pass its bytes to ``send(part:)`` while the call ``isWritable``, and send nothing else in between.
+    ///
+    /// - Parameters:
+    ///   - length: the size of the whole message in bytes.
+    ///   - heldBytes: memory that the handler needs until the last part.
+    package func beginResponse(length: Int, holding heldBytes: Int) {
+        guard canSend(length) else { return }
+        partialResponse = PartialResponse(missingBytes: length, heldBytes: heldBytes)
+        if transport == nil { output.beginMessage(length: length) }
+        sent()
+    }
+
+    /// Queues the next bytes of the message without copying them. A part ends between two fields, or after the length of one.
+    package func send(part: [UInt8]) {
+        guard isOpen, let missing = partialResponse?.missingBytes, !part.isEmpty else { return }
+        guard part.count <= missing else { return finish(.wrongLength) }
+        if output.count == 0 { progressAt = loop.now }
+        if isGatewayCall { output.beginMessage(length: part.count, flag: part.count == missing ? .lastPart : .part) }
+        output.append(part: part)
+        partialResponse?.missingBytes -= part.count
+        if part.count == missing { partialResponse = nil }
+        sent()
+    }
+
+    /// Ends a call inside its message. grpc-go would not get to a status there, but report "unexpected EOF". Clients
+    /// report REFUSED_STREAM as UNAVAILABLE, after which they repeat a read.
+    func abandonResponse(_ status: RPCStatus) {
+        self.status = status.code == .ok ? .wrongLength : status
+        reset(status.code == .deadlineExceeded ? .cancel : .refusedStream)
+    }
+}
+
+extension RPCStatus {
+    fileprivate static let wrongLength = RPCStatus(.internal, "grpc: the parts of a response differ from its length")
+}
+
+/// The stream of a plain HTTP request, as calls and connections see it.
+protocol PageStream: AnyObject {
+    var contentType: String? { get }
+    /// Called when the request is complete.
+    func respond(body: [UInt8], headers: [(name: String, value: String)])
+    /// Called if the body is too long.
+    func rejectBody()
+    /// The status and headers of the response.
+    func responseHead() -> HeaderList
 }

@@ -1,3 +1,5 @@
+import NIOCore
+
 /// Counters of one event loop since it started. Read them on that loop, or with `RPCServer.statistics`.
 package struct ServerStatistics: Sendable {
     /// Bytes read from and written to sockets.
@@ -57,4 +59,18 @@ package struct ServerStatistics: Sendable {
         while sums.count < values.count { sums.append(0) }
         for (index, value) in values.enumerated() { sums[index] &+= value }
     }
+}
+
+/// An open connection, as an operator sees it.
+package struct ConnectionSummary: Sendable {
+    package let id: UInt64
+    package let peer: PeerAddress
+    /// The user of its latest call.
+    package let user: String?
+    package let acceptedAt: NIODeadline
+    package let lastReadAt: NIODeadline
+    package let openCalls: Int
+
+    /// Short enough to type. It is random, so an id from another member or from before a restart names nothing.
+    package static func makeID() -> UInt64 { .random(in: 1 << 44..<1 << 48) }
 }

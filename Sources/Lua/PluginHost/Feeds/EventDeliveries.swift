@@ -3,7 +3,7 @@
 // The position of a feed advances after its plugin has accepted a batch and the plugin's sinks are flushed. Positions
 // are saved once a second, after the sinks are durable: files are synced, and other systems have received their lines.
 // So a crash can repeat events but not lose them. Every member runs its own feeds with its own sinks. If the binding asks
-// for it, only the leader delivers, and the others follow its positions (SharedFeeds.swift).
+// for it, only the leader delivers, and the others follow its positions (ChangeFeed.swift).
 
 import DequeModule
 import Glibc

@@ -6,6 +6,7 @@ import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftNode
 import MoonraftPluginRuntime
+import MoonraftStateMachine
 import MoonraftThreads
 
 /// The position of a feed.
@@ -199,5 +200,71 @@ final class FeedSource {
         HookEvent(
             type: "", id: "\(node.status.term.load(ordering: .relaxed)).\(number)", revision: 0, sub: 0,
             time: timeSince1970().inSeconds, source: source)
+    }
+}
+
+// Finds where a new feed of the cluster's set begins.
+//
+// A member starts such a feed some time after the activation: a moment later, or when it returns or joins. All members
+// must deliver the same changes, so the feed begins at the revision of the activation.
+
+/// The activations that a member has not started yet. A pure value.
+struct FeedOrigins {
+    /// No feed begins before the end of this revision.
+    private let floor: Int64
+    /// The last activation whose feeds have started.
+    private var started: UInt64 = 0
+
+    init(floor: Int64) { self.floor = floor }
+
+    /// Notes that the feeds of `activation` start now.
+    ///
+    /// The member may have missed activations, so the first one that has a binding counts. If a later one removed the
+    /// binding and a rollback brought it back, the other members deliver the changes in between, too.
+    ///
+    /// - Returns: the revision after which each binding became active, by its id. It is empty if this member has
+    ///   started the activation before, or if the cluster has discarded it.
+    mutating func start(_ activation: UInt64, of cluster: PluginState) -> [String: Int64] {
+        var origins: [String: Int64] = [:]
+        for outcome in cluster.outcomes where outcome.reason.isEmpty && outcome.id > started && outcome.id <= activation
+        {
+            // Members have loaded this text before, so it has no error.
+            let tables = try? BindingText.tables(cluster.sets[outcome.set]?.bindings ?? "", file: "bindings")
+            for table in tables ?? [] where table.binding.mode != .off && origins[table.binding.id] == nil {
+                origins[table.binding.id] = max(floor, outcome.revision)
+            }
+        }
+        started = max(started, activation)
+        return origins
+    }
+}
+
+/// Tells feeds that a restore or a forced new cluster may have taken changes back. A pure value.
+///
+/// Feeds then go back to revision 1, and a feed at that position gets a gap instead of the history that the cluster began with.
+/// Positions are saved and shared with the next leader, so the gap is repeated until the receiver has it.
+struct RestoreGap {
+    /// Whether the cluster may have taken changes back.
+    let exists: Bool
+    /// Whether this is the member's first run since then.
+    let isNew: Bool
+    /// The last revision that comes from a backup; nil if the cluster was not restored.
+    private let restored: Int64?
+
+    /// - Parameter summary: of the member's data when it started.
+    init(_ summary: LineageSummary) {
+        let lineage = summary.identity
+        // A forced cluster that has kept its revision has no first one.
+        exists =
+            lineage.cause == .restore || (lineage.cause == .force && (lineage.isPending || lineage.firstRevision > 0))
+        isNew = exists && lineage.isPending
+        restored = lineage.cause != .restore ? nil : isNew ? summary.revision : lineage.firstRevision
+    }
+
+    /// Nil until a forced cluster has raised its revision.
+    ///
+    /// - Parameter present: the member's lineage now.
+    func revisions(_ present: Lineage) -> ClosedRange<Int64>? {
+        (restored ?? (present.isPending ? nil : present.firstRevision)).map { 1...max(1, $0) }
     }
 }

@@ -1,4 +1,5 @@
 import MoonraftTOML
+import MoonraftText
 
 /// One `[[plugin]]` table: the package, the requests it applies to, and its configuration.
 package struct PluginBinding: Sendable {
@@ -125,5 +126,87 @@ package struct PluginBinding: Sendable {
             bindings[i].follow(original)
         }
         return bindings
+    }
+}
+
+/// TOML documents that contain only `[[plugin]]` tables. A plugin set keeps them as the operator wrote them.
+package enum BindingText {
+    /// A table with its lines.
+    package struct Table: Sendable {
+        package let binding: PluginBinding
+        package let text: String
+    }
+
+    /// Splits a document into its tables.
+    ///
+    /// - Parameter base: the tables that these will join. A shadow may follow one of them.
+    /// - Throws: the first error with its location; a duplicate id or another setting is an error too.
+    package static func tables(
+        _ text: String, file: String, beside base: [Table] = []
+    ) throws(ConfigurationError) -> [Table] {
+        let root = try TOMLDocument.parse(text: text, file: file)
+        if let other = root.keys.first(where: { $0 != "plugin" }) {
+            throw ConfigurationError(
+                location: root.keyLocation(other) ?? root.location,
+                message: "\(other): only [[plugin]] tables can be here")
+        }
+        let bindings = try PluginBinding.parse(
+            (root["plugin"]?.array ?? []).compactMap(\.table), beside: base.map(\.binding))
+        let lines = text.lines
+        var starts = bindings.map { min(max(0, $0.location.line - 1), lines.count) }
+        starts.append(lines.count)
+        var tables: [Table] = []
+        for (index, binding) in bindings.enumerated() {
+            var own = lines[starts[index]..<max(starts[index], starts[index + 1])]
+            guard own.first?.contains("[[") == true else {
+                throw ConfigurationError(location: binding.location, message: "plugin: write it as a [[plugin]] table")
+            }
+            while own.last?.allSatisfy(\.isWhitespace) == true { own.removeLast() }
+            tables.append(Table(binding: binding, text: own.joined(separator: "\n") + "\n"))
+        }
+        return tables
+    }
+
+    /// The bindings after new packages were pushed.
+    ///
+    /// - Parameters:
+    ///   - base: the bindings of the set on which the new one builds.
+    ///   - changes: tables that replace those with the same id, or are added.
+    ///   - packages: names of the new packages. One without a table gets a minimal one.
+    package static func merge(_ base: [Table], changes: [Table], packages: [String]) -> String {
+        var merged = base.map { old in changes.first { $0.binding.id == old.binding.id } ?? old }
+        merged += changes.filter { change in !base.contains { $0.binding.id == change.binding.id } }
+        let unbound = packages.filter { name in !merged.contains { $0.binding.name == name } }
+        return (merged.map(\.text) + unbound.map { "[[plugin]]\nname = \"\($0)\"\n" }).joined(separator: "\n")
+    }
+}
+
+/// Something that leaves a hole in a policy, although its plugin can run: for example a guard that matches no key.
+///
+/// A check, a push and a reload reject it. A plugin that is already in force keeps loading, because the rest of its policy still
+/// protects something, and doctor reports the mistake.
+package struct BindingMistake: Sendable, Equatable, CustomStringConvertible {
+    /// The id of the binding.
+    package let plugin: String
+    package let location: TOMLLocation
+    package let message: String
+
+    package var error: PluginError { PluginError(location: location, message: "plugin \"\(plugin)\": \(message)") }
+    package var description: String { error.description }
+
+    /// Whether it is the same mistake, which an edit may have moved.
+    package func repeats(_ other: BindingMistake) -> Bool { plugin == other.plugin && message == other.message }
+}
+
+extension LoadedPlugin {
+    /// - Parameter key: the path of a value in the binding, such as `config.rules[2].prefix`.
+    func mistake(_ key: String, _ text: String) -> BindingMistake {
+        var value = TOMLValue(.table(binding.table), location: binding.location)
+        for part in key.split(whereSeparator: ".[]".contains) {
+            let item = Int(part).flatMap { $0 > 0 ? value.array?.dropFirst($0 - 1).first : nil }
+            guard let inner = item ?? value.table?[String(part)] else { break }
+            value = inner
+        }
+        return BindingMistake(plugin: id, location: value.location, message: "\(key): \(text)")
     }
 }

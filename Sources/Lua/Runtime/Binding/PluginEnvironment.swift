@@ -87,3 +87,79 @@ package struct PluginEnvironment: Sendable {
 
 /// Opens a sink with the given options.
 package typealias SinkFactory = @Sendable (SinkOptions) throws(SinkError) -> any PluginSink
+
+/// The limits for manifests and bindings, and defaults.
+package struct PluginLimits: Sendable, Equatable {
+    package var defaultInstructions: UInt64 = 200_000
+    package var maxInstructions: UInt64 = 20_000_000
+    package var defaultNanoseconds: UInt64 = 50_000_000
+    package var maxNanoseconds: UInt64 = 1_000_000_000
+    package var defaultMemory = 16 << 20
+    package var minimumMemory = 512 << 10
+    package var maxMemory = 256 << 20
+    /// A call slower than this is counted and logged.
+    package var slowNanoseconds: UInt64 = 5_000_000
+    /// `init` and `shutdown` have this many times the instructions of other hooks, and at least a second.
+    package var initializationFactor: UInt64 = 20
+    /// `on_event` has this many times the instructions, because an event may contain the largest possible value.
+    package var eventFactor: UInt64 = 5
+    /// What a request adds to the budget of its hooks for each byte of its keys and values. A policy that decodes all
+    /// of them, and inspects every value inside, can then handle the largest request.
+    package var instructionsPerByte: UInt64 = 8
+    package var nanosecondsPerByte: UInt64 = 100
+    package var logLinesPerSecond = 100
+    /// The message of a log line, and the value of each field, is cut to this length.
+    package var logTextBytes = 1024
+    package var maxBindings = 64
+    package var maxPrefixes = 256
+    /// Identities that each event loop keeps for tokens.
+    package var tokenCacheEntries = 4096
+
+    package init() {}
+}
+
+/// What the modules of the server add to the Lua library. It has only types, because the tools use it without a member.
+package struct PluginExtensions: Sendable {
+    package var sinkProviders: [any SinkProvider.Type] = []
+    /// Behind `jwt.discover`.
+    package var keyIssuer: (any KeyIssuer.Type)?
+    /// Behind `provider.get` and `provider.post`.
+    package var provider: (any DeclaredProvider.Type)?
+
+    package init() {}
+
+    package var sinkKinds: [any SinkKind.Type] { sinkProviders.flatMap { $0.kinds } }
+}
+
+/// A kind of sink besides files and standard output. A value has the options of one sink.
+package protocol SinkKind: RemoteTarget {
+    /// Also the name of a sink that has no option `name`.
+    static var name: String { get }
+    /// The option of `sink.open` that selects this kind, such as `url`.
+    static var selector: String { get }
+    static var capability: PluginCapability { get }
+    /// Its options as the fields of a table type, for editors: `url: string, batch: integer?`.
+    static var optionTypes: String { get }
+
+    /// Reads and checks the argument of `sink.open`. It comes without `name`, `chain` and `chain_key`, which all kinds have.
+    init(_ table: LuaValue, _ context: any OptionContext) throws(HostError)
+}
+
+/// Sends the lines of some kinds of sinks. A member has one of each type, which outlives the reloads of its plugins.
+package protocol SinkProvider: AnyObject, Sendable {
+    static var kinds: [any SinkKind.Type] { get }
+
+    /// `moonraft check` calls it too, so it must have no effect.
+    init(directory: String, log: @escaping @Sendable (PluginLogEntry) -> Void)
+
+    /// Nil if the target is of another kind.
+    func open(_ options: SinkOptions) throws(SinkError) -> (any PluginSink)?
+    /// The plugin thread calls it regularly.
+    func tick(now: Instant)
+    /// Sends what waits when the member stops. The plugins have closed their sinks.
+    ///
+    /// - Parameters:
+    ///   - isRemoved: whether the member has left its cluster.
+    ///   - pause: waits for this time, and returns false to end the wait for the receivers.
+    func drain(isRemoved: Bool, pause: (Duration) -> Bool)
+}

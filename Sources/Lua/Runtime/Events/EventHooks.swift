@@ -1,4 +1,5 @@
 import CMoonraftLua
+import MoonraftLogging
 import MoonraftPluginSinks
 
 /// The result of a `health` hook.
@@ -272,5 +273,79 @@ package final class EventHooks {
     /// Statistics of the last call of a plugin's VM, for the test runner.
     package func lastStatistics(_ index: Int) -> (instructions: UInt64, nanoseconds: UInt64) {
         (vms[index]?.lastInstructions ?? 0, vms[index]?.lastNanoseconds ?? 0)
+    }
+}
+
+extension EventHooks {
+    /// Calls the rules of `rule.observe` for each change of a batch, until one does not accept it.
+    func observe(_ events: [HookEvent], _ vm: PluginVM) throws(PluginVM.Failure) -> PluginVM.Return {
+        let rules = try vm.rules(for: .onEvent).items
+        let start = moonraft_monotonic_nanoseconds()
+        defer { vm.lastNanoseconds = moonraft_monotonic_nanoseconds() - start }
+        for gap in events where gap.type == "gap" {
+            let details = gap.fields.map { "\($0.0) \($0.1.described)" }.joined(separator: ", ")
+            scope.report(
+                PluginVM.Failure(kind: .step, message: "rule.observe has missed revisions: \(details)"), of: .onEvent,
+                vm.plugin)
+        }
+        // A plugin may have replaced the client's write in the same revision.
+        var later: Set<[UInt8]> = []
+        var revision: Int64?
+        let lastWrites = events.reversed().filter { event in
+            if exchange(&revision, with: event.revision) != event.revision { later.removeAll() }
+            return event.keyValue.map { later.insert($0.key).inserted } ?? false
+        }
+        for event in lastWrites.reversed() {
+            guard let pair = event.keyValue, rules.contains(where: { $0.rule.covers(pair.key) }) else { continue }
+            guard let change = Self.change(of: event, pair, vm.functions.context).map(LuaEncoder.encode) else {
+                continue
+            }
+            for (rule, function) in rules where rule.covers(pair.key) {
+                let result = try vm.call(.onEvent, data: change, rule: (function, bytes: change.count))
+                if case .accepted = result { continue }
+                let text = "rule.observe has returned false (\(vm.reason)), so it gets the change again"
+                scope.report(PluginVM.Failure(kind: .result, message: text), of: .onEvent, vm.plugin)
+                return result
+            }
+        }
+        return .accepted
+    }
+
+    /// Nil for a key that one revision has created and deleted.
+    private static func change(of event: HookEvent, _ pair: PluginKeyValue, _ context: VMContext) -> LuaValue? {
+        let isPut = event.type == "put"
+        guard isPut || event.old != nil else { return nil }
+        let isSecret = context.hides(pair.key)
+        let author = [("user", event.user), ("request_id", event.requestID), ("plugin", event.author)]
+        var fields: [(String, LuaValue)] = [
+            ("key", .string(pair.key)), ("cause", .text(event.cause.rawValue)), ("revision", .integer(event.revision)),
+            ("id", .text(event.id)),
+            ("author", .table(author.compactMap { name, text in text.map { (name, .text($0)) } })),
+        ]
+        if isPut { fields.append(("new", HookEvent.Side.stored(pair).luaValue(hidesValue: isSecret))) }
+        if let old = event.old { fields.append(("old", old.luaValue(hidesValue: isSecret))) }
+        return .table(fields)
+    }
+}
+
+/// Starts the plugins of a set as a dry run, alongside those in use. Loading a set does not open its sinks, and a set
+/// that cannot open them must not take effect.
+package enum StartCheck {
+    /// - Returns: the set of the dry run, which has been shut down.
+    /// - Throws: why the plugins would not start.
+    @discardableResult
+    package static func run(
+        own: [PluginBinding], directory: String, environment: PluginEnvironment, shared: SharedBindings?,
+        kept: PluginSet.Kept? = nil, log: @escaping @Sendable (PluginLogEntry) -> Void = { _ in }
+    ) throws(PluginError) -> PluginSet {
+        let sinks = ProbeSinks(directory: environment.isOnMember ? environment.sinkDirectory : nil)
+        var environment = environment
+        environment.log = log
+        environment.openSink = { options throws(SinkError) in try sinks.open(options) }
+        // Without the previous set, so the plugins in use do not share their metrics and stores with the trial.
+        let set = try PluginSet(
+            bindings: own, directory: directory, environment: environment, shared: shared, kept: kept)
+        try EventHooks(set).shutdown()
+        return set
     }
 }

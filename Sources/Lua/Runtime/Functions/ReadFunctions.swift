@@ -183,3 +183,109 @@ enum ReadFunctions {
         call.push(more)
     }
 }
+
+/// The table that a script passes to `kv.range` and its relatives, or the options of `kv.get`.
+struct QueryTable {
+    /// The names of fields that say how to read, and not what.
+    private static let options = ["tracked", "revision"]
+
+    var key: [UInt8] = []
+    var end: [UInt8] = []
+    /// Nil if the table has none.
+    var limit: Int?
+    var keysOnly = false
+    private var isTracked = true
+    private var revision: Int64?
+
+    init(_ value: LuaValue) throws(HostError) {
+        guard let pairs = value.pairs else { throw HostError("the query must be a table") }
+        for pair in pairs { try read(pair) }
+        if key.isEmpty { throw HostError("the query needs key or prefix") }
+    }
+
+    /// - Parameter value: a table, or nil.
+    init(options value: LuaValue) throws(HostError) {
+        if value == .null { return }
+        guard let pairs = value.pairs else { throw HostError("options must be a table") }
+        for pair in pairs {
+            guard Self.options.contains(pair.key.described) else {
+                throw HostError("unknown option \(pair.key.described); there are tracked and revision")
+            }
+            try read(pair)
+        }
+    }
+
+    /// The keys of a delete.
+    init(keys value: LuaValue) throws(HostError) {
+        guard value.pairs != nil, (["limit", "keys_only"] + Self.options).allSatisfy({ value[$0] == nil }) else {
+            throw HostError("expected a key, or a table with prefix, or with key and range_end")
+        }
+        try self.init(value)
+    }
+
+    var readsPast: Bool { revision != nil }
+
+    /// The store as this query reads it.
+    func view(of store: TrackedStore) -> TrackedStore {
+        revision.map(store.at) ?? (isTracked ? store : store.untracked)
+    }
+
+    private mutating func read(_ pair: LuaValue.Pair) throws(HostError) {
+        switch pair.key.string {
+        case "key": key = pair.value.bytes ?? []
+        case "range_end":
+            guard let bytes = pair.value.bytes else { throw HostError("range_end must be a string") }
+            end = bytes
+        case "prefix":
+            guard let prefix = pair.value.bytes else { throw HostError("prefix must be a string") }
+            key = prefix.isEmpty ? [0] : prefix
+            end = KeyRange.prefixEnd(prefix)
+        case "limit":
+            guard let asked = pair.value.integer, asked > 0 else { throw HostError("limit must be a positive integer") }
+            limit = Int(asked)
+        case "keys_only":
+            guard let flag = pair.value.boolean else { throw HostError("keys_only must be true or false") }
+            keysOnly = flag
+        case "tracked":
+            guard let flag = pair.value.boolean else { throw HostError("tracked must be true or false") }
+            isTracked = flag
+        case "revision":
+            guard let asked = pair.value.integer, asked > 0 else {
+                throw HostError("revision must be a positive integer")
+            }
+            revision = asked
+        default: throw HostError("unknown field \(pair.key.described) in the query")
+        }
+    }
+}
+
+/// `lease.get`
+enum LeaseFunctions {
+    static func get(_ call: HostCall, _ context: VMContext) throws(HostError) {
+        let id = try call.integer(0, "id")
+        let scope = context.scope.asker ?? context.scope
+        guard let store = scope.storeView else { throw HostError("leases cannot be read here") }
+        call.charge(50)
+        // Lease 0 means no lease.
+        if id == 0 { return call.pushNil() }
+        var response = scope.replay.lease(id)
+        if response == .unknown { response = store.lease(id) }
+        switch response {
+        case .absent: call.pushNil()
+        case .unknown:
+            guard scope.replay.want(id) else {
+                throw scope.refuse(size: "it asks for more than \(HookReplay.maxLeases) leases in one request")
+            }
+            moonraft_vm_stop(call.vm)
+        case .found(let lease):
+            call.charge(lease.keyCount / 8)
+            var pairs: [(String, LuaValue)] = [
+                ("ttl", .integer(lease.ttl)), ("remaining", .integer(lease.remaining)),
+                ("key_count", .integer(Int64(lease.keyCount))),
+            ]
+            if let keys = lease.keys { pairs.append(("keys", .array(keys.map { .string($0) }))) }
+            if !lease.owner.isEmpty { pairs.append(("owner", .text(lease.owner))) }
+            call.push(.table(pairs))
+        }
+    }
+}

@@ -1,6 +1,8 @@
 import MoonraftKVCodec
+import MoonraftMetrics
 import MoonraftPluginSinks
 import MoonraftStateMachine
+import Synchronization
 
 /// All loaded and checked plugins of a node. Immutable and shared by the event loops. A reload replaces the whole set.
 package final class PluginSet: Sendable {
@@ -404,5 +406,94 @@ extension PluginBinding {
     /// The directory of the package, for a binding in a member's file.
     package func directory(in folder: String, _ environment: PluginEnvironment) -> String {
         path ?? PluginPackage.path(of: name, in: folder, or: environment.bundledDirectory)
+    }
+}
+
+/// The current set, replaced atomically. Event loops compare `generation`, and create a new ``HookChain`` when it has
+/// changed.
+@usableFromInline package final class PluginSetHolder: Sendable {
+    private let held: Mutex<PluginSet>
+    /// Counts the replacements. Every request reads it, so it is not locked. It changes after the set, so a reader that
+    /// sees a new number also gets the new set.
+    @usableFromInline let swaps = Atomic<UInt64>(1)
+
+    package init(_ set: PluginSet) { held = Mutex(set) }
+
+    package var current: PluginSet { held.withLock { $0 } }
+    @inlinable package var generation: UInt64 { swaps.load(ordering: .acquiring) }
+
+    /// Replaces the set, unless `previous` is no longer the current one. The new one must be loaded.
+    ///
+    /// - Parameter first: runs before other threads see the new set.
+    /// - Returns: whether the new set is in use.
+    package func replace(_ previous: PluginSet, by new: PluginSet, first: () -> Void = {}) -> Bool {
+        held.withLock { held in
+            guard held === previous else { return false }
+            first()
+            held = new
+            swaps.add(1, ordering: .releasing)
+            return true
+        }
+    }
+}
+
+extension PluginSet {
+    /// Begins the refreshes that are due. It does not block.
+    package func refreshKeySets() {
+        for keys in plugins.flatMap(\.credentials.keySets) { keys.refreshIfDue() }
+    }
+
+    /// Families about the key sets, with the labels `plugin` and `source`.
+    func keySetMetricFamilies() -> [MetricFamily] {
+        func family(_ metric: Metric, _ value: (FollowedKeys) -> Double) -> MetricFamily {
+            var samples: [MetricSample] = []
+            for plugin in plugins where plugin.mode != .off {
+                // A binding can follow one source with different options, but a series must be unique.
+                let values = Dictionary(
+                    plugin.credentials.keySets.map { ($0.source.name, value($0)) }, uniquingKeysWith: min)
+                samples += values.sorted { $0.key < $1.key }.map {
+                    MetricSample(labels: [("plugin", plugin.id), ("source", $0.key)], value: $0.value)
+                }
+            }
+            return MetricFamily(metric, samples: samples)
+        }
+        return [
+            family(.pluginKeySetUp) { $0.isFailing ? 0 : 1 },
+            family(.pluginKeySetExpirySeconds, \.expiry),
+        ]
+    }
+}
+
+extension Metric {
+    package static let pluginKeySetUp = gauge(
+        "moonraft_plugin_key_set_up", "0 while a key set cannot be refreshed, else 1.")
+    package static let pluginKeySetExpirySeconds = gauge(
+        "moonraft_plugin_key_set_expiry_seconds",
+        "When a key set expires unless it is refreshed, in seconds since 1970.")
+}
+
+// Keeps secret values out of audit records when scripts handle them. A script can encode a value in any way, so nothing here
+// compares bytes: whatever may have come from a secret, or may have become one, counts as secret.
+
+extension PluginSet {
+    /// Marks the values of a request that are secret because of scripts. `HookChain` has marked those that a script wrote after
+    /// it had read a secret.
+    package func markSecrets(in request: inout PluginRequest) {
+        let secrets = environment.secrets
+        if secrets.isEmpty { return }
+        let addsSecret = request.added.contains { $0.kind == .put && secrets.cover($0.key) }
+        for (i, op) in request.ops.enumerated() where op.kind == .put {
+            if addsSecret || (op.key.starts(with: ScriptCall.keyPrefix) && mayTakeSecret(callOf: op.key)) {
+                request.ops[i].isSecret = true
+            }
+        }
+    }
+
+    /// Whether the arguments of a call may be meant for a secret key. That matters for a call that is rejected before it
+    /// writes, for example because its name is misspelled.
+    private func mayTakeSecret(callOf key: [UInt8]) -> Bool {
+        let name = String(decoding: key.dropFirst(ScriptCall.keyPrefix.count), as: UTF8.self)
+        guard let plugin = self[ScriptCall(procedure: name, arguments: []).plugin] else { return true }
+        return KeyMatch.firstPrefix(of: plugin.writes, overlapping: environment.secrets.prefixes) != nil
     }
 }

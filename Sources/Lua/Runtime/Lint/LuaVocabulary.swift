@@ -322,3 +322,55 @@ struct LuaVocabulary {
         return "the package has no module \"\(module)\"" + suggestion(module, modules) { "\"\($0)\"" }
     }
 }
+
+/// Names that exist in Lua 5.1 to 5.5, LuaJIT or OpenResty, but not in the sandbox. Portable libraries use them in code
+/// that a plugin need not reach.
+enum LuaDialects {
+    /// Libraries and functions that the sandbox leaves out on purpose.
+    static let removed: Set<String> = [
+        "io", "debug", "package", "coroutine", "load", "loadfile", "loadstring", "dofile", "xpcall",
+    ]
+
+    private static let others: Set<String> = [
+        "arg", "bit", "bit32", "gcinfo", "getfenv", "jit", "module", "newproxy", "ngx", "setfenv", "unpack", "warn",
+        "math.atan2", "math.cosh", "math.frexp", "math.ldexp", "math.log10", "math.mod", "math.pow", "math.sinh",
+        "math.tanh", "os.difftime", "os.execute", "os.exit", "os.getenv", "os.remove", "os.rename", "os.setlocale",
+        "os.tmpname", "string.dump", "string.gfind", "table.clear", "table.create", "table.foreach", "table.foreachi",
+        "table.getn", "table.maxn", "table.new", "table.setn",
+    ]
+
+    static func have(_ name: String) -> Bool { removed.contains(name) || others.contains(name) }
+}
+
+/// What is known about the arguments of the functions that a file keeps in local variables.
+///
+/// A function that only this file calls, and always in the same way, is analyzed with these arguments. So errors are
+/// found in the helpers of a hook, too.
+struct LuaHelpers {
+    private struct Helper {
+        var arguments: [LuaShape]?
+        /// Calls and definitions that were understood. If the name occurs elsewhere, anything may be passed.
+        var uses = 0
+    }
+
+    private var helpers: [String: Helper] = [:]
+
+    mutating func defined(_ name: String) { helpers[name, default: Helper()].uses += 1 }
+
+    mutating func called(_ name: String, _ arguments: [LuaShape]) {
+        var helper = helpers[name] ?? Helper()
+        helper.uses += 1
+        if let known = helper.arguments {
+            helper.arguments = zip(known, arguments).map { "\($0)" == "\($1)" ? $0 : .unknown }
+        } else {
+            helper.arguments = arguments
+        }
+        helpers[name] = helper
+    }
+
+    /// The arguments, if every use of the name is known.
+    func arguments(of name: String, in source: LuaSource) -> [LuaShape] {
+        guard let helper = helpers[name], let arguments = helper.arguments else { return [] }
+        return source.uses[name] == helper.uses ? arguments : []
+    }
+}

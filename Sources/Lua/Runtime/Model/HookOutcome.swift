@@ -2,6 +2,7 @@
 // differ.
 
 import MoonraftBase
+import MoonraftStateMachine
 import MoonraftText
 
 /// The result of one call of a request hook, a procedure, a timer or a job.
@@ -88,4 +89,34 @@ struct Ruling: Equatable {
         counter = .warned
         summarizesWarning = true
     }
+}
+
+/// A precondition of the running hook for its request, from `req:require`.
+struct HookPrecondition: Equatable {
+    var alternatives: [Condition] = []
+    /// The status that the client gets if the precondition is not met.
+    var code = RPCCode.failedPrecondition
+    var text = ""
+    /// Set by `op:require`.
+    var operation: OperationPosition?
+
+    /// Approximate size in a log entry.
+    var bytes: Int {
+        alternatives.reduce(operation == nil ? 8 : 32) { $0 + $1.key.count + $1.rangeEnd.count + $1.operand.count + 32 }
+    }
+}
+
+/// A failure that is not among the decisions about a request.
+package struct PluginFailure: Sendable {
+    static let maxErrorBytes = 1024
+
+    package let plugin: PluginLabel
+    /// The name of a hook, or `format`.
+    package let hook: String
+    /// The timer, job or sink; empty for other hooks.
+    package let subject: String
+    /// Empty unless a step has had a request.
+    package let requestID: String
+    package let error: String
+    package let traceback: [String]
 }

@@ -1,4 +1,5 @@
 import MoonraftKVCodec
+import MoonraftText
 
 /// Compares prefixes with keys and ranges, like `range_touches` in CLua.
 package enum KeyMatch {
@@ -20,5 +21,21 @@ package enum KeyMatch {
     /// The first of these prefixes that has keys in common with one of the others.
     static func firstPrefix(of prefixes: [[UInt8]], overlapping others: [[UInt8]]) -> [UInt8]? {
         prefixes.first { prefix in others.contains { $0.starts(with: prefix) || prefix.starts(with: $0) } }
+    }
+}
+
+/// Prefixes as operators type them.
+package enum PrefixText {
+    /// Why a prefix is almost certainly not meant literally; nil if it looks right.
+    package static func problem(_ prefix: [UInt8]) -> String? {
+        let text = String(decoding: prefix, as: UTF8.self)
+        let shown = text.quotedForJSON
+        if text.contains(",/") || text.contains(", /") { return "\(shown) is one prefix; write a list for several" }
+        if text.hasSuffix("*") || text.hasPrefix("^") || ["*/", "/*", ".+"].contains(where: text.contains) {
+            return
+                "\(shown) is compared byte by byte, and is not a pattern; write only the text with which the keys begin"
+        }
+        let hasSpace = text.first?.isWhitespace == true || text.last?.isWhitespace == true
+        return hasSpace ? "\(shown) begins or ends with a space" : nil
     }
 }

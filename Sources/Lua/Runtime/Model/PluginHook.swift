@@ -200,3 +200,13 @@ package enum PluginHook: Int32, CaseIterable, Sendable {
     /// The hooks of the set, in order.
     package var hooks: [PluginHook] { PluginHook.allCases.filter(contains) }
 }
+
+/// Whether the binding's decisions take effect.
+package enum PluginMode: String, CaseIterable, Sendable {
+    case enforce, warn, audit, off
+    /// The binding runs alongside another one, and its decisions are only compared (``PluginBinding/shadowOf``).
+    case shadow
+}
+
+/// Which of the required audit plugins must have written a record before its request continues.
+package enum AuditRule: String, CaseIterable, Sendable { case each, any }

@@ -2,6 +2,7 @@ import CMoonraftLua
 import Glibc
 import MoonraftCryptography
 import MoonraftPluginSinks
+import MoonraftTOML
 import MoonraftText
 
 /// A plugin's directory, read into memory once. So the same bytes are digested, checked and run.
@@ -303,5 +304,92 @@ package final class PluginPackage: Sendable {
         private func error(_ path: String, _ message: String) -> PluginError {
             PluginError(file: path.isEmpty ? root : "\(root)/\(path)", message: message)
         }
+    }
+}
+
+/// Names of plugins and bindings: `[a-z0-9][a-z0-9_-]{0,63}`. They are safe as file names, labels and metadata.
+enum PluginName {
+    static func isValid(_ name: String) -> Bool {
+        let bytes = Array(name.utf8)
+        guard let first = bytes.first, bytes.count <= 64, isAlphanumeric(first) else { return false }
+        return bytes.allSatisfy { isAlphanumeric($0) || $0 == UInt8(ascii: "-") || $0 == UInt8(ascii: "_") }
+    }
+
+    private static func isAlphanumeric(_ byte: UInt8) -> Bool {
+        (UInt8(ascii: "a")...UInt8(ascii: "z")).contains(byte) || (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(byte)
+    }
+
+    static let rule = "names are 1 to 64 of a-z, 0-9, '-' and '_', and start with a letter or digit"
+}
+
+/// Why a plugin or a set of plugins cannot be loaded.
+package struct PluginError: Error, Equatable, Sendable, CustomStringConvertible {
+    package let location: TOMLLocation?
+    /// The file or directory, if the error has no location in a TOML file.
+    package let file: String?
+    package let message: String
+    /// Why `init` rejects the configuration; nil for any other error.
+    package var rejection: String?
+
+    package init(file: String? = nil, message: String) {
+        location = nil
+        self.file = file
+        self.message = message
+    }
+
+    package init(_ error: ConfigurationError) {
+        location = error.location
+        file = nil
+        message = error.message
+    }
+
+    package init(location: TOMLLocation?, message: String) {
+        self.location = location
+        file = nil
+        self.message = message
+    }
+
+    package var description: String {
+        if let location { return "\(location): \(message)" }
+        if let file { return "\(file): \(message)" }
+        return message
+    }
+}
+
+/// A directory that Kubernetes fills from a ConfigMap or a Secret. The files are in a hidden directory, to which the link
+/// `..data` points. An update writes another hidden directory and replaces the link in one step.
+package struct ProjectedVolume: Equatable, Sendable {
+    let directory: String
+    /// The name of the hidden directory. It differs for each update.
+    package let version: String
+
+    /// Nil for an ordinary directory.
+    package init?(directory: String) {
+        guard let version = Self.target(ofLink: directory + "/..data"), version.hasPrefix(".."), version != "..",
+            !version.contains("/")
+        else { return nil }
+        self.directory = directory
+        self.version = version
+    }
+
+    /// The volume that holds a package, and the package's real directory in it. A volume is either one package, or has
+    /// a link for each of several. No other link is followed.
+    package static func holding(_ package: String) -> (volume: ProjectedVolume, path: String)? {
+        if let link = target(ofLink: package) {
+            let name = String(package.reversed().prefix { $0 != "/" }.reversed())
+            guard link == "..data/" + name, let volume = ProjectedVolume(directory: package.dropLast(name.count) + ".")
+            else { return nil }
+            return (volume, "\(volume.directory)/\(volume.version)/\(name)")
+        }
+        return ProjectedVolume(directory: package).map { ($0, "\(package)/\($0.version)") }
+    }
+
+    /// The volume as it is now.
+    var current: ProjectedVolume? { ProjectedVolume(directory: directory) }
+
+    private static func target(ofLink path: String) -> String? {
+        var bytes = [UInt8](repeating: 0, count: Int(PATH_MAX))
+        let count = readlink(path, &bytes, bytes.count)
+        return count > 0 ? String(decoding: bytes[..<count], as: UTF8.self) : nil
     }
 }

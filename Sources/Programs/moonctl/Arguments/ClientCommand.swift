@@ -1,4 +1,6 @@
 import ArgumentParser
+import CMoonraftSupport
+import Glibc
 
 /// A command that does work, unlike a group of commands.
 protocol ClientCommand: AsyncParsableCommand {
@@ -23,4 +25,24 @@ extension ParsableCommand {
 extension ArgumentHelp {
     /// For extra arguments that etcdctl accepts and ignores.
     static var ignored: ArgumentHelp { .private }
+}
+
+/// The command line.
+enum Arguments {
+    /// The arguments as raw bytes, because a key need not be valid UTF-8.
+    static let all = Array(words.dropFirst())
+    static let programPath = words.first ?? []
+
+    private static let words: [[UInt8]] = {
+        let arguments = moonraft_arguments()
+        return (0...).lazy.map { arguments[$0] }.prefix { $0 != nil }.compactMap { argument in
+            argument.map { Array(UnsafeRawBufferPointer(start: $0, count: strlen($0))) }
+        }
+    }()
+}
+
+/// The value of a variable; nil when it is not set or empty.
+func environment(_ name: String) -> String? {
+    guard let value = getenv(name), value.pointee != 0 else { return nil }
+    return String(cString: value)
 }

@@ -1,5 +1,7 @@
 import ArgumentParser
 import Moonraft
+import MoonraftMetrics
+import MoonraftProgress
 import MoonraftWire
 
 /// `alarm list | disarm`.
@@ -94,5 +96,73 @@ struct DefragCommand: ClientCommand {
             session.line("Finished defragmenting etcd member[\(endpoint)]")
         }
         if failure != nil { throw CommandError(.error, nil) }
+    }
+}
+
+/// `compaction`: deletes the history before a revision.
+struct CompactionCommand: ClientCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "compaction", abstract: "Compacts the event history.",
+        discussion: """
+            EXAMPLES:
+              # Delete the history before revision 5000, and wait until it is gone
+              moonctl compaction --physical 5000
+            """)
+    static let isDangerous = true
+
+    @Argument(help: "The oldest revision to keep.") var revision: String
+    @Flag(help: "Wait for compaction to physically remove all old revisions.") var physical = false
+    @OptionGroup(title: "Global options") var global: GlobalFlags
+
+    func run() async throws(CommandError) {
+        var request = Etcdserverpb_CompactionRequest()
+        request.physical = physical
+        do throws(ValueError) {
+            request.revision = try GoNumber.integer(revision, base: 10)
+        } catch {
+            throw CommandError(.error, error.reason)
+        }
+        let session = try Session(self, printing: nil)
+        let _: Etcdserverpb_CompactionResponse = try await session.call(.compact, request)
+        session.line("compacted revision \(request.revision)")
+    }
+}
+
+/// Shows the progress of a member's defragmentation. The call reports nothing until it ends, but the member's metrics
+/// do.
+struct DefragProgress {
+    private static let interval = Duration.milliseconds(500)
+
+    private let task: Task<Void, Never>
+
+    init(_ endpoint: String, _ options: GlobalOptions) {
+        task = Task {
+            let bar = ProgressBar("Defragmenting \(endpoint)")
+            defer { bar.erase() }
+            guard bar.isShown, let endpoint = try? Endpoint(endpoint) else { return }
+            let http = HTTPExchange(endpoint, tls: options.tls)
+            while !Task.isCancelled {
+                let page = try? await http.send("GET", "/metrics", timeout: options.dialTimeout)
+                // etcd does not report it. The bar then shows only the time.
+                let copied = Self.gauge(Metric.defragmentedBytes.name, in: page?.body ?? [])
+                bar.move(
+                    to: copied ?? 0,
+                    of: copied == nil ? nil : Self.gauge(Metric.databaseBytesInUse.name, in: page?.body ?? []))
+                try? await Task.sleep(for: Self.interval)
+            }
+        }
+    }
+
+    /// The value of a series without labels on a `/metrics` page.
+    static func gauge(_ name: String, in page: [UInt8]) -> UInt64? {
+        let start = Array("\(name) ".utf8)
+        let line = page.split(separator: UInt8(ascii: "\n")).first { $0.starts(with: start) }
+        return line.flatMap { UInt64(String(decoding: $0.dropFirst(start.count), as: UTF8.self)) }
+    }
+
+    /// Removes the bar, so that something else can be printed.
+    func end() async {
+        task.cancel()
+        await task.value
     }
 }

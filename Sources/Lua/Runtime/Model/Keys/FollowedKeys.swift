@@ -196,3 +196,95 @@ package final class FollowedKeys: Sendable {
         }
     }
 }
+
+/// What a source of keys has returned.
+package struct KeyDocuments: Sendable, Equatable {
+    package static let maxBytes = 1 << 20
+
+    /// The document that has led to the keys; empty for a file.
+    package let discovery: [UInt8]
+    package let keys: [UInt8]
+
+    package init(discovery: [UInt8] = [], keys: [UInt8]) {
+        self.discovery = discovery
+        self.keys = keys
+    }
+}
+
+/// An issuer of tokens that publishes its keys. Equal issuers of a binding share one ``FollowedKeys``.
+package protocol KeyIssuer: Sendable, Hashable {
+    /// The time is that of their refresh, in seconds since 1970.
+    typealias Saved = (documents: KeyDocuments, confirmedAt: Double)
+
+    /// Reads the argument of `jwt.discover`, except for `algorithms` and `keys_max_age`.
+    init(_ table: LuaValue, _ context: any OptionContext) throws(HostError)
+
+    /// The value of `iss` in its tokens.
+    var url: String { get }
+    var refreshSeconds: Double { get }
+
+    /// It blocks.
+    func download() throws(JWTError) -> KeyDocuments
+    /// Keeps the keys for a restart during an outage of the issuer.
+    func save(_ saved: Saved, for plugin: String, in directory: String) throws(SinkError)
+    func saved(for plugin: String, in directory: String) -> Saved?
+}
+
+/// Counts the changes of all key sets of a member. A cached identity is valid only until the next one, because its key may have
+/// been withdrawn.
+package final class KeySetChanges: Sendable {
+    private let changes = Atomic<UInt64>(0)
+
+    package var count: UInt64 { changes.load(ordering: .acquiring) }
+
+    func add() { changes.add(1, ordering: .releasing) }
+}
+
+/// Decides when a key set is read again. Times are monotonic seconds.
+struct RefreshSchedule {
+    /// Anybody can send a token with an unknown key. Such tokens cause this many refreshes at once, and then one for each
+    /// ``retrySeconds``.
+    static let burst = 3.0
+    static let retrySeconds = 5.0
+    /// A refresh that takes longer counts as failing.
+    static let hangingSeconds = 60.0
+
+    private let interval: Double
+    private(set) var isRunning = false
+    private var begunAt = 0.0
+    private var hasFailed = false
+    private var due = -Double.infinity
+    private var isDemanded = false
+    /// When a demand is next served.
+    private var nextDemand = -Double.infinity
+    private var lastDemand: (token: Int, time: Double)?
+
+    init(interval: Double) { self.interval = interval }
+
+    /// Notes a token with an unknown key. A demand beyond the limit is served later.
+    ///
+    /// - Parameter token: its hash. A token is checked again after its refresh, and that must not use up the limit.
+    mutating func demand(for token: Int, now: Double) {
+        if let lastDemand, lastDemand.token == token, now < lastDemand.time + Self.retrySeconds { return }
+        lastDemand = (token, now)
+        isDemanded = true
+    }
+
+    /// Returns whether a refresh must begin now.
+    mutating func begin(now: Double) -> Bool {
+        guard !isRunning, now >= due || (isDemanded && now >= nextDemand) else { return false }
+        if now < due { nextDemand = max(nextDemand, now - (Self.burst - 1) * Self.retrySeconds) + Self.retrySeconds }
+        isDemanded = false
+        isRunning = true
+        begunAt = now
+        return true
+    }
+
+    func isFailing(now: Double) -> Bool { hasFailed || (isRunning && now > begunAt + Self.hangingSeconds) }
+
+    mutating func end(hasSucceeded: Bool, now: Double) {
+        isRunning = false
+        hasFailed = !hasSucceeded
+        due = now + (hasSucceeded ? interval : min(interval, Self.retrySeconds))
+    }
+}

@@ -1,4 +1,7 @@
 import FoundationEssentials
+import Moonraft
+import MoonraftAdminWire
+import MoonraftGoText
 import MoonraftProgress
 import MoonraftWire
 import SwiftProtobuf
@@ -138,5 +141,37 @@ extension UndoPlan.Step {
             $0.kv.modRevision = revision
             if let now { $0.prevKv.modRevision = now.modRevision }
         }
+    }
+}
+
+/// Leaves derived keys out of an undo or an import. Their plugin writes them when their sources are written.
+struct DerivedKeyFilter {
+    private let session: Session
+    /// The id of the plugin, by prefix. A prefix is removed when the user has been told about it.
+    private var unreported: [String: String]
+    private let prefixes: [String]
+
+    /// - Parameter key: one that the user may read.
+    init(_ session: Session, askingAbout key: Data) async {
+        let request = Moonraftpb_HistoryRequest.with {
+            $0.key = key
+            $0.time = Int64(Date().timeIntervalSince1970)
+        }
+        // etcd does not have this call. A failure does no harm, because the cluster rejects writes of derived keys.
+        let response: Moonraftpb_HistoryResponse? = try? await session.call(.history, request)
+        self.session = session
+        unreported = response?.derivedPrefixes ?? [:]
+        prefixes = Array(unreported.keys)
+    }
+
+    /// Whether the key is derived. Says so for the first key of each prefix.
+    mutating func omits(_ key: Data) -> Bool {
+        guard let prefix = prefixes.first(where: { key.starts(with: $0.utf8) }) else { return false }
+        if let plugin = unreported.removeValue(forKey: prefix) {
+            session.warn(
+                "The keys below \(GoText.quote(prefix)) are left to the plugin \(Columns.line(plugin)), which derives them"
+            )
+        }
+        return true
     }
 }

@@ -1,5 +1,6 @@
 import FoundationEssentials
 import Moonraft
+import MoonraftFormats
 import MoonraftKVCodec
 import MoonraftStateMachine
 import MoonraftWire
@@ -228,3 +229,70 @@ final class EtcdSource {
 
 /// The TTLs with which leases were granted, in seconds, by their ids.
 typealias LeaseTTLs = [Int64: Int64]
+
+/// etcd's users and roles, and whether it checks them.
+struct SourceAccounts {
+    /// Differs after every change.
+    struct Version: Equatable {
+        var revision: UInt64
+        var isEnabled: Bool
+    }
+
+    var version = Version(revision: 0, isEnabled: false)
+    /// The settings and the users with role root come first, because the link needs them to send the others.
+    private(set) var records: [Format_ImportStep.Account] = []
+    private var urgentCount = 0
+
+    /// Takes a pair of the buckets `auth`, `authUsers` and `authRoles`.
+    mutating func take(_ bucket: [UInt8], _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) {
+        if bucket.elementsEqual("auth".utf8) {
+            // Zeros stand for a revision that was never set.
+            if value.allSatisfy({ $0 == 0 }) { return }
+            if key.elementsEqual("authRevision".utf8) { version.revision = value.bigEndianNumber }
+            if key.elementsEqual("authEnabled".utf8) { version.isEnabled = value.first == 1 }
+        }
+        let record = Format_ImportStep.Account.with {
+            $0.bucket = .init(bucket)
+            $0.key = .init(key)
+            $0.value = .init(value)
+        }
+        let isRoot =
+            bucket.elementsEqual("authUsers".utf8)
+            && (try? AuthUser(value))?.roles.contains { $0.text == "root" } == true
+        guard isRoot || bucket.elementsEqual("auth".utf8) else { return records.append(record) }
+        records.insert(record, at: urgentCount)
+        urgentCount += 1
+    }
+}
+
+extension UnsafeRawBufferPointer {
+    /// The number in the first 8 bytes.
+    var bigEndianNumber: UInt64 { prefix(8).reduce(0) { $0 << 8 | UInt64($1) } }
+}
+
+/// What keeps strangers from etcd, apart from its users. A copy gets the users, but none of this.
+extension Session {
+    private static let probeTimeout = Duration.seconds(3)
+
+    /// Whether this client gets in by a certificate, or by the permissions of a socket.
+    var needsAdmission: Bool {
+        endpoints.contains { endpoint in
+            guard case .tcp = endpoint.address else { return true }
+            return options.tls?.identity != nil && endpoint.usesTLS(hasOptions: true)
+        }
+    }
+
+    /// An address of this cluster that lets in clients without a certificate; nil if there is none.
+    func openEndpoint() async throws(CommandError) -> Endpoint? {
+        var anonymous = TLSOptions()
+        // The probe has no secret to lose.
+        anonymous.insecureSkipVerify = true
+        for endpoint in try await endpoints + endpoints(cluster: true) {
+            guard case .tcp = endpoint.address else { continue }
+            guard endpoint.usesTLS(hasOptions: options.tls != nil) else { return endpoint }
+            let probe = HTTPExchange(endpoint, tls: anonymous)
+            if (try? await probe.send("GET", "/version", timeout: Self.probeTimeout)) != nil { return endpoint }
+        }
+        return nil
+    }
+}
