@@ -6,8 +6,12 @@
 import json
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
+# As ArgumentParser describes it.
+Command = dict[str, Any]
 TABLE = Path(__file__).resolve().parents[1] / "Sources/Programs/moonctl/Arguments/CommandSignature+Declared.swift"
 START = """\
 // swift-format-ignore-file
@@ -20,7 +24,7 @@ extension CommandSignature {
 """
 
 
-def flags(command):
+def flags(command: Command) -> Iterator[str]:
     for argument in command.get("arguments", []):
         names = sorted(("--" if name["kind"] == "long" else "-") + name["name"] for name in argument.get("names", []))
         if argument["parsingStrategy"] == "postTerminator":
@@ -29,7 +33,7 @@ def flags(command):
             yield "|".join(names) + ("=" if argument["kind"] == "option" else "")
 
 
-def row(path, command, of_root):
+def row(path: tuple[str, ...], command: Command, of_root: set[str]) -> str:
     positionals = [argument for argument in command.get("arguments", [])
                    if argument["kind"] == "positional" and argument["parsingStrategy"] != "postTerminator"]
     least = sum(not argument["isOptional"] for argument in positionals)
@@ -40,13 +44,13 @@ def row(path, command, of_root):
     return f'        "{" ".join(path)}": ({least}...{most}, "{" ".join(own)}"),\n'
 
 
-def leaves(group, path=()):
+def leaves(group: Command, path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, ...], Command]]:
     for command in group["subcommands"]:
         own = (*path, command["commandName"])
         yield from leaves(command, own) if command.get("subcommands") else [(own, command)]
 
 
-def table(moonctl):
+def table(moonctl: str) -> str:
     # Under this name, the program has all its commands.
     root = json.loads(subprocess.check_output(["etcdctl", "--experimental-dump-help"], executable=moonctl))["command"]
     rows = [row(path, command, set(flags(root))) for path, command in [((), root), *leaves(root)] if path != ("help",)]

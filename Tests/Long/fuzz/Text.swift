@@ -85,7 +85,7 @@ private func auditHarness() throws -> Harness {
     queries[2].plugin = "p"
     queries[3].isRejected = true
     queries[4].isWrite = true
-    queries[5].revisions = [7]
+    queries[5].rpc = "put"
     return Harness("audit file", seeds: [file.copy]) { input in
         try write(input, to: path)
         for search in queries.map(AuditSearch.init) {
