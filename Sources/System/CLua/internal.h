@@ -202,8 +202,11 @@ void vm_free_spares(moonraft_vm *vm);
 int vm_pcall(lua_State *L);
 
 // lazy.c
-// Called once for each VM, with the function that begins `pairs` of a table.
-void lazy_open(lua_State *L, lua_CFunction pairs);
+// Called once for each VM.
+void lazy_open(lua_State *L);
+// For rules. Of a lazy table, returns the fields that are tables and that a script has got; only these can have changed.
+// Returns nothing for any other value.
+int lazy_parts(lua_State *L);
 // If the value at `index` is a lazy table, makes it an ordinary one. Call it before a raw access by name, and before using
 // the metatable of a script's table.
 void lazy_complete(lua_State *L, int index);

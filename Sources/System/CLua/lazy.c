@@ -3,17 +3,16 @@
 //
 // A lazy table has one hidden entry, from its document to its place there. A document is a private copy of a tree. Reading a
 // field builds only that field. Any other use first completes the table, which then is an ordinary one, so no script can tell
-// the difference. Arrays are never lazy, and so raw lengths and raw reads by number are always right.
+// the difference. A script that reached the hidden entry could make us read any memory, so it never gets Lua's own `next`.
+// Arrays are never lazy, and so raw lengths and raw reads by number are always right.
 #include "json_tree.h"
 
 enum {
-    // Up to this many nodes, building an object costs about as much as making it lazy and reading one field.
-    MAX_EAGER_NODES = 5,
-    // A script reads most of a document that is this small, such as the arguments of a procedure.
-    MAX_EAGER_DOCUMENT = 16,
+    // A script reads most of an object with up to this many nodes, such as the arguments of a procedure.
+    MAX_EAGER_NODES = 16,
     // A script that keeps one field keeps the whole document, so only this part of its memory is open to documents.
     MEMORY_SHARE = 8,
-    // The place of the document on the stack of a metamethod, after the table and the name.
+    // The place of the document on the stack of a function, after the table and one more value.
     DOCUMENT = 3,
 };
 
@@ -34,20 +33,21 @@ static lua_Integer place_of(lua_State *L, const json_node *value, int holder) {
     return value - ((const document *)lua_touserdata(L, holder))->nodes;
 }
 
+static void push_lazy(lua_State *L, const json_node *object, int holder) {
+    lua_createtable(L, 0, 1);
+    lua_pushvalue(L, holder);
+    lua_pushinteger(L, place_of(L, object, holder));
+    lua_rawset(L, -3);
+    lua_rawgetp(L, LUA_REGISTRYINDEX, &key_lazy);
+    lua_setmetatable(L, -2);
+}
+
 static void push_object(lua_State *L, const json_node *object, int holder) {
-    if (holder && object->size > MAX_EAGER_NODES) {
-        lua_createtable(L, 0, 1);
-        lua_pushvalue(L, holder);
-        lua_pushinteger(L, place_of(L, object, holder));
-        lua_rawset(L, -3);
-        lua_rawgetp(L, LUA_REGISTRYINDEX, &key_lazy);
-        lua_setmetatable(L, -2);
-        return;
-    }
+    luaL_checkstack(L, 4, NULL);
     lua_createtable(L, 0, (int)object->count);
     FOR_NAMES(name, object) {
         lua_pushlstring(L, name->text, name->count);
-        push_value(L, name + 1, 0);
+        push_value(L, name + 1, holder);
         lua_rawset(L, -3);
     }
 }
@@ -58,7 +58,8 @@ static void push_array(lua_State *L, const json_node *array, int holder) {
     lua_setmetatable(L, -2);
     lua_Integer i = 0;
     FOR_ITEMS(item, array) {
-        push_value(L, item, holder);
+        // A script usually goes through all items, and then lazy ones would cost more.
+        item->type == JSON_OBJECT ? push_object(L, item, holder) : push_value(L, item, holder);
         lua_rawseti(L, -2, ++i);
     }
 }
@@ -73,7 +74,7 @@ static void push_value(lua_State *L, const json_node *value, int holder) {
     case JSON_BOOLEAN: lua_pushboolean(L, (int)value->integer); break;
     case JSON_NULL: lua_pushlightuserdata(L, NULL); break;
     case JSON_ARRAY: push_array(L, value, holder); break;
-    default: push_object(L, value, holder);
+    default: holder && value->size > MAX_EAGER_NODES ? push_lazy(L, value, holder) : push_object(L, value, holder);
     }
 }
 
@@ -82,7 +83,7 @@ void json_push(lua_State *L, const json_node *value) { push_value(L, value, 0); 
 void json_push_lazily(lua_State *L, const json_node *tree, const char *text, size_t count) {
     const moonraft_vm *vm = vm_of(L);
     size_t nodes = (size_t)(json_after(tree) - tree), size = sizeof(document) + nodes * sizeof(json_node) + count;
-    if (nodes <= MAX_EAGER_DOCUMENT || vm->bytes + size > vm->cap / MEMORY_SHARE) return json_push(L, tree);
+    if (nodes <= MAX_EAGER_NODES || vm->bytes + size > vm->cap / MEMORY_SHARE) return json_push(L, tree);
     luaL_checkstack(L, 1, NULL);
     document *copy = lua_newuserdatauv(L, size, 1);
     copy->credit = (int64_t)size;
@@ -127,12 +128,16 @@ static void make_known(lua_State *L, const json_node *value, int holder) {
     lua_pop(L, 1);
 }
 
+static int is_lazy(lua_State *L, int index) {
+    if (!lua_getmetatable(L, index)) return 0;
+    int is_same = lua_topointer(L, -1) == vm_of(L)->lazy_metatable;
+    lua_pop(L, 1);
+    return is_same;
+}
+
 void lazy_complete(lua_State *L, int index) {
     luaL_checkstack(L, 6, NULL);
-    if (!lua_getmetatable(L, index)) return;
-    int is_lazy = lua_topointer(L, -1) == vm_of(L)->lazy_metatable;
-    lua_pop(L, 1);
-    if (!is_lazy) return;
+    if (!is_lazy(L, index)) return;
     int table = lua_absindex(L, index);
     const json_node *object = open_table(L, table);
     int holder = lua_gettop(L);
@@ -145,6 +150,22 @@ void lazy_complete(lua_State *L, int index) {
     lua_rawset(L, table);
     lua_pushnil(L);
     lua_setmetatable(L, table);
+}
+
+int lazy_parts(lua_State *L) {
+    if (!lua_istable(L, 1) || !is_lazy(L, 1)) return 0;
+    lua_settop(L, 1);
+    lua_newtable(L);
+    const json_node *object = open_table(L, 1);
+    vm_charge(L, object->count / 16);
+    FOR_NAMES(name, object) {
+        if (!push_known(L, name + 1, DOCUMENT)) continue;
+        lua_pushlstring(L, name->text, name->count);
+        lua_insert(L, -2);
+        lua_rawset(L, 2);
+    }
+    lua_pop(L, 1);
+    return 1;
 }
 
 static int lazy_index(lua_State *L) {
@@ -174,15 +195,15 @@ static int lazy_index(lua_State *L) {
 
 static int lazy_assign(lua_State *L) {
     // The error of lua_rawset would not name the line of the script.
-    if (lua_isnil(L, 2)) return luaL_error(L, "table index is nil");
+    if (lua_isnil(L, 2) || !lua_rawequal(L, 2, 2)) return luaL_error(L, "table index is %s", lua_isnil(L, 2) ? "nil" : "NaN");
     lazy_complete(L, 1);
     lua_rawset(L, 1);
     return 0;
 }
 
-void lazy_open(lua_State *L, lua_CFunction pairs) {
-    const luaL_Reg methods[] = {{"__index", lazy_index}, {"__newindex", lazy_assign}, {"__pairs", pairs}, {NULL, NULL}};
-    lua_createtable(L, 0, 3);
+void lazy_open(lua_State *L) {
+    static const luaL_Reg methods[] = {{"__index", lazy_index}, {"__newindex", lazy_assign}, {NULL, NULL}};
+    lua_newtable(L);
     luaL_setfuncs(L, methods, 0);
     vm_of(L)->lazy_metatable = lua_topointer(L, -1);
     lua_rawsetp(L, LUA_REGISTRYINDEX, &key_lazy);

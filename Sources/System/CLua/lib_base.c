@@ -33,6 +33,20 @@ static int call_completed(lua_State *L) {
     return call_stock(L);
 }
 
+// Lua's own function would return its own `next`, which knows neither lazy nor read-only tables.
+static int base_pairs(lua_State *L) {
+    luaL_checkany(L, 1);
+    if (luaL_getmetafield(L, 1, "__pairs") != LUA_TNIL) {
+        lua_pushvalue(L, 1);
+        lua_call(L, 1, 3);
+        return 3;
+    }
+    lua_pushcfunction(L, pending_next);
+    lua_pushvalue(L, 1);
+    lua_pushnil(L);
+    return 3;
+}
+
 static int base_collectgarbage(lua_State *L) {
     const char *option = luaL_optstring(L, 1, "count");
     if (strcmp(option, "count") != 0) return luaL_error(L, "collectgarbage is limited to \"count\"");
@@ -78,7 +92,7 @@ static int os_date(lua_State *L) {
 
 int base_open(lua_State *L) {
     static const char *const kept[] = {
-        "assert", "error", "ipairs", "pairs", "rawequal", "rawlen", "select", "tostring", "type",
+        "assert", "error", "ipairs", "rawequal", "rawlen", "select", "tostring", "type",
     };
     lua_newtable(L);
     int globals = lua_gettop(L);
@@ -95,6 +109,7 @@ int base_open(lua_State *L) {
     lua_setfield(L, globals, "_VERSION");
     static const luaL_Reg own[] = {
         {"next", pending_next},
+        {"pairs", base_pairs},
         {"rawget", pending_rawget},
         {"pcall", vm_pcall},
         {"setmetatable", base_setmetatable},

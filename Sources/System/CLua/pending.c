@@ -15,9 +15,13 @@ static int stop(lua_State *L) {
 int pending_next(lua_State *L) {
     luaL_checktype(L, 1, LUA_TTABLE);
     lua_settop(L, 2);
-    pending_check(L, 1);
-    vm_thaw(L, 1);
-    lazy_complete(L, 1);
+    // Each step of `pairs` comes here, and most tables have no metatable.
+    if (lua_getmetatable(L, 1)) {
+        lua_pop(L, 1);
+        pending_check(L, 1);
+        vm_thaw(L, 1);
+        lazy_complete(L, 1);
+    }
     if (raw_next(L, 1)) return 2;
     lua_pushnil(L);
     return 1;

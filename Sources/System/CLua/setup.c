@@ -19,17 +19,9 @@ int vm_thaw(lua_State *L, int index) {
     return 1;
 }
 
-static int begin_pairs(lua_State *L) {
-    lua_pushcfunction(L, pending_next);
-    lua_pushvalue(L, 1);
-    return 2;
-}
-
 void vm_freeze(lua_State *L) {
     lua_createtable(L, 0, 0);
     lua_createtable(L, 0, 4);
-    lua_pushcfunction(L, begin_pairs);
-    lua_setfield(L, -2, "__pairs");
     lua_pushvalue(L, -3);
     lua_setfield(L, -2, "__index");
     lua_pushcfunction(L, frozen_write);
@@ -56,6 +48,7 @@ static lua_CFunction native_find(const char *module, const char *name) {
         {"json", "shape", json_shape},
         {"json", "schema", json_schema},
         {"json", "set", json_set},
+        {"rule", "parts", lazy_parts},
         {"regex", "compile", regex_compile},
         {"regex", "test", regex_test},
         {"regex", "match", regex_match},
@@ -188,7 +181,7 @@ int vm_set_up(lua_State *L) {
     lua_pushboolean(L, 0);
     lua_setfield(L, -2, "__metatable");
     lua_rawsetp(L, LUA_REGISTRYINDEX, &key_array);
-    lazy_open(L, begin_pairs);
+    lazy_open(L);
 
     // The metatable of strings: it has the methods, and scripts cannot change it.
     lua_pushliteral(L, "");

@@ -5,7 +5,7 @@ import Testing
 /// `json.decode` builds only what a script reads. `json.get` builds everything, so it shows the right results.
 @Suite struct LazyTableTests {
     private static let head = #"""
-        local text = '{"a": 1, "b": {"c": "x\\n", "d": [{"e": 1.5, "f": null}, {"e": 2, "g": [true]}], "h": {}}, "invalid": "replace"}'
+        local text = '{"a": 1, "b": {"c": "x\\n", "d": [{"e": 1.5, "f": null}, {"e": 2, "g": {"a": [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15]}}], "h": {}}, "invalid": "replace"}'
         local function sorted(t) local keys = {} for key in pairs(t) do keys[#keys + 1] = key end table.sort(keys) return keys end
         local function outcome(use, t)
           local results = { pcall(use, t) }
@@ -31,6 +31,8 @@ import Testing
               function(t) t.a, t.c = nil, nil return t.a, t.c end,
               function(t) rawset(t, "a", nil) rawset(t, "c", nil) return t.a, t.c end,
               function(t) t[nil] = 1 end,
+              function(t) t[0 / 0] = 1 end,
+              function(t) for key in pairs({}), t do t[key] = 1 << 40 end return t.a, pairs(t) == pairs({}) end,
               function(t) return setmetatable(t, { __index = { z = 3 } }).z, t.a end,
               function(t) return setmetatable({}, { __index = t }).a, getmetatable(setmetatable({}, t)).c end,
               function(t) setmetatable({}, { __newindex = t }).z = 1 end,
@@ -43,7 +45,7 @@ import Testing
             } do
               eq(outcome(use, json.decode(text)), outcome(use, json.get(text, {})))
               eq(outcome(use, json.decode(text).b), outcome(use, json.get(text, "b")))
-              eq(outcome(use, json.decode(text).b.d[2]), outcome(use, json.get(text, { "b", "d", 2 })))
+              eq(outcome(use, json.decode(text).b.d[2].g), outcome(use, json.get(text, { "b", "d", 2, "g" })))
             end
             """#)
     }
@@ -110,7 +112,7 @@ import Testing
     @Test func keptFieldsDoNotKeepManyDocuments() throws {
         try run(
             #"""
-            local large, kept = '{"small": {"a": 1, "b": 2, "c": [1, 2, 3, 4, 5, 6, 7, 8, 9]}, "rest": "' .. ("x"):rep(50000) .. '"}', {}
+            local large, kept = '{"small": {"a": 1, "b": 2, "c": [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12]}, "rest": "' .. ("x"):rep(50000) .. '"}', {}
             for i = 1, 200 do kept[i] = json.decode(large).small end
             eq(kept[1].a + kept[200].b, 3)
             """#, budget: "memory = \"4MiB\"\ntime = \"1s\"")
