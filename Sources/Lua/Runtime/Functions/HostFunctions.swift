@@ -169,7 +169,7 @@ final class HostFunctions {
             } else {
                 call.pushNil()
             }
-        case .jsonEncode, .jsonDecode, .jsonGet, .jsonFind, .jsonArray, .jsonIsArray, .jsonShape, .jsonSet,
+        case .jsonEncode, .jsonDecode, .jsonGet, .jsonFind, .jsonArray, .jsonIsArray, .jsonShape, .jsonSet, .ruleParts,
             .base64Encode,
             .base64Decode,
             .hexEncode, .hexDecode, .hashCRC32, .globMatch, .prefixOf, .test, .testCall, .jsonSchema,

@@ -2,11 +2,13 @@
 enum RulePrelude {
     static let source = """
         local host = rule
-        local read, edit = host.read, host.edit
+        local read, edit, parts = host.read, host.edit, host.parts
         -- The change that the running rule has, and its two sides. The rules of a plugin share them.
         local change, changed_key, old, new
         -- The parts of the sides that have been used.
         local old_value, old_json, new_value, new_json
+        -- What `new_json` was when it was parsed.
+        local parsed_json
         -- Whether the running rule may edit `new`, and whether it has assigned a value.
         local may_edit, is_assigned
 
@@ -22,7 +24,18 @@ enum RulePrelude {
           return true
         end
 
-        local function is_json_edited() return new_json ~= nil and not same(new_json, parsed(new.value)) end
+        -- The same for a table that was parsed from the text of `b`. What the rule has not got cannot have changed.
+        local function is_untouched(a, b)
+          local got = parts(a)
+          if not got then return same(a, b) end
+          for key, item in next, got do if not is_untouched(item, b[key]) then return false end end
+          return true
+        end
+
+        local function is_json_edited()
+          if new_json == nil then return false end
+          return not (rawequal(new_json, parsed_json) and is_untouched or same)(new_json, parsed(new.value))
+        end
 
         local function side()
           return {
@@ -50,7 +63,10 @@ enum RulePrelude {
           new_value = new_value or read(true, \(RuleFunctions.Part.value.rawValue))
           if name == "value" then return new_value end
           if name ~= "json" then unknown("change.new", name) end
-          if new_json == nil then new_json = parsed(new_value) end
+          if new_json == nil then
+            parsed_json = parsed(new_value)
+            new_json = parsed_json
+          end
           return new_json
         end
         function New:__newindex(name, part)
@@ -109,7 +125,7 @@ enum RulePrelude {
         local function in_request(fn, edits)
           return function(key, is_put, author)
             if key then
-              changed_key, old, old_value, old_json, new_value, new_json, is_assigned = key
+              changed_key, old, old_value, old_json, new_value, new_json, parsed_json, is_assigned = key
               new = is_put and setmetatable({}, New) or nil
               change = setmetatable({ key = key, new = new, author = author }, Change)
             end
