@@ -120,11 +120,15 @@ struct KeyBounds {
         if groups.contains(where: { $0.first == key || $0.last == key }) { areExact = false }
     }
 
-    /// Of the innermost prefixes after which groups part, the one with the most groups. They are usually the items of one directory.
+    /// One of the innermost prefixes after which groups part. The best one joins keys of one directory, and many groups.
     private var widestBranching: [UInt8] {
         let common = zip(groups, groups.dropFirst()).map { zip($0.prefix, $1.prefix).prefix { $0 == $1 }.map(\.0) }
         let innermost = common.filter { outer in !common.contains { $0.count > outer.count && $0.starts(with: outer) } }
-        func rank(_ prefix: [UInt8]) -> (Int, Int) { (common.count { $0 == prefix }, prefix.count) }
+        func rank(_ prefix: [UInt8]) -> (Int, Int, Int) {
+            let rests = groups.filter { $0.prefix.starts(with: prefix) }.map { $0.prefix.dropFirst(prefix.count) }
+            let isOneDirectory = !rests.contains { $0.contains(UInt8(ascii: "/")) }
+            return (isOneDirectory ? 1 : 0, rests.count, prefix.count)
+        }
         return innermost.max { rank($0) < rank($1) } ?? []
     }
 

@@ -103,6 +103,16 @@ import Testing
         #expect(keys.allSatisfy { key in ranges.contains { $0.contains(key) } })
     }
 
+    @Test func directoriesWithOneKeyKeepTheirOwnRanges() throws {
+        machine.grant(1, ttl: 5)
+        for team in ["blue", "green", "red"] { machine.put("/teams/\(team)/key", "", lease: 1) }
+        for name in ["00", "01", "10", "11", "20", "21", "30", "31", "40", "50", "60"] {
+            _ = found(.bounds)
+            machine.put("/locks/\(name)", "", lease: 1)
+        }
+        #expect(try #require(found(.bounds)).count { $0.hasPrefix("/teams/") } == 6)
+    }
+
     @Test func leasesAreListedForWhoMayReadAllTheirKeys() {
         for (id, key) in [(1, "a"), (2, "b"), (2, "c")] as [(Int64, String)] {
             machine.grant(id, ttl: 5)
