@@ -4,6 +4,7 @@ Method: the CPU time of a member for the same number of steps, in a small and in
 rounds, and the limits are far from what quadratic work would need.
 """
 
+import json
 import time
 
 import pytest
@@ -147,6 +148,39 @@ def test_a_quota_is_linear_in_the_operations_of_a_transaction(start):
 
     assert cost(4000) < 3 * cost(100)
     assert "at most 4000 keys" in failure(client.put, b"/a/more")[1]
+
+
+def test_a_rule_counts_the_keys_of_a_repeated_range_once(start, tmp_path):
+    member = start("")
+    client = member.client()
+    call_all(client, "KV.Put", [{"key": b"/a/%d" % number} for number in range(900)])
+    (tmp_path / "any.lua").write_text('rule.validate("/a/", function() end)')
+    run([moonctl_binary(), "--endpoints", member.address, "plugin", "apply", tmp_path / "any.lua"])
+    assert client.txn([], [delete_op(b"/a/", b"/a0")] * 128).responses[0].response_delete_range.deleted == 900
+
+
+def test_a_rule_that_only_reads_two_fields_does_not_pay_for_the_document(start, tmp_path):
+    member = start("")
+    client = member.client()
+    (tmp_path / "both.lua").write_text("""
+        local function default(change)
+          local meta = change.new.json.meta
+          if meta.name and not meta.owner then meta.owner = "nobody" end
+        end
+        rule.mutate("/mutated/", default)
+        rule.validate("/validated/", default)""")
+    run([moonctl_binary(), "--endpoints", member.address, "plugin", "apply", tmp_path / "both.lua"])
+    document = {"meta": {"name": "n", "tags": list(range(20))}, "items": [{"number": number} for number in range(3000)]}
+    client.put(b"/mutated/a", json.dumps(document).encode())
+    document["meta"]["owner"] = "nobody"
+    assert json.loads(client.get(b"/mutated/a").value) == document
+    value = json.dumps(document).encode()
+
+    def cost(key):
+        return cpu_seconds(member, lambda: call_all(client, "KV.Put", [{"key": key, "value": value}] * 50))
+
+    assert cost(b"/mutated/a") < 3 * cost(b"/validated/a")
+    assert client.get(b"/mutated/a").value == value
 
 
 def test_a_rule_that_counts_is_linear_in_the_leased_puts_of_a_transaction(start, tmp_path):

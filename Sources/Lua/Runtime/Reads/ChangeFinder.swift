@@ -45,6 +45,7 @@ struct ChangeFinder {
         }
         let hasCompares = ops.contains { $0.kind == .compare }
         var room = Self.maxDeletedKeys
+        var read: [KeyInterval] = []
         for (position, op) in ops.enumerated() where op.changesKeys && intervals.contains(where: op.touches) {
             guard try runs(op, hasCompares: hasCompares) else { continue }
             if op.rangeEnd.isEmpty {
@@ -56,6 +57,9 @@ struct ChangeFinder {
                 note(change.key, position, isCovered: change.isCovered)
             }
             for common in intervals.compactMap(range.intersection) {
+                // The loop above has noted the keys of a range that an earlier one contains.
+                if read.contains(where: { $0.joined(with: common) == $0 }) { continue }
+                read.append(common)
                 let keys = try store().allKeys(in: common, limit: room)
                 room -= keys.count
                 for key in keys { note(key, position, isCovered: true) }
