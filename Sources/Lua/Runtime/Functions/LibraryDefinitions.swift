@@ -197,7 +197,7 @@ extension HostFunction {
                 "", "declare", .load, [.init("declaration", "table")],
                 "What a plugin in one file may do, and its metrics and timers, with the keys of `plugin.toml`.")
         case .ruleRead: Definition("rule", "read", [.admitMutate, .admitValidate], [], "")
-        case .ruleParts: Definition("rule", "parts", [.admitMutate], [], "", native: true)
+        case .ruleParts: Definition("rule", "parts", [.admitMutate], [], native: true, "")
         default: Definition("rule", "edit", [.admitMutate], [], "")
         }
     }
