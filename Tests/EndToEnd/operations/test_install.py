@@ -62,14 +62,14 @@ def test_a_directory_of_own_plugins_hides_only_the_bundled_ones_of_the_same_name
     home = tmp_path / "home/config"
     (home / "plugins").mkdir(parents=True)
     (home / "plugins/guard.lua").write_text('rule.validate("/", function() end)\n')
-    (home / "moonraft.toml").write_text('[[plugin]]\nname = "metrics"\n[[plugin]]\nname = "guard"\n')
+    (home / "moonraft.toml").write_text('[[plugin]]\nname = "audit-log"\n[[plugin]]\nname = "guard"\n')
 
     def check(*flags):
         return run(["env", "-C", home, tmp_path / "prefix/bin/moonraft", "check", "--config", "moonraft.toml", *flags], check=False)
 
     assert "2 plugins ok" in check().stdout
-    assert "plugins/metrics: No such file" in check("--plugins.folder", home / "plugins").stderr
-    (home / "plugins/metrics.lua").write_text('error("this one is mine")\n')
+    assert "plugins/audit-log: No such file" in check("--plugins.folder", home / "plugins").stderr
+    (home / "plugins/audit-log.lua").write_text('error("this one is mine")\n')
     assert "this one is mine" in check().stderr
 
 

@@ -164,7 +164,7 @@ def test_a_rule_that_only_reads_two_fields_does_not_pay_for_the_document(start, 
     client = member.client()
     (tmp_path / "both.lua").write_text("""
         local function default(change)
-          local meta = change.new.json.meta
+          local meta = change.new and change.new.json.meta or {}
           if meta.name and not meta.owner then meta.owner = "nobody" end
         end
         rule.mutate("/mutated/", default)
