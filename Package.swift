@@ -11,7 +11,7 @@ let kitDependencies: [Target.Dependency] = [
     "Replica", "Settings", "StateMachine", "TLS", "Threads", "Wire", argumentParser, logging, nio, protobuf,
 ]
 
-/// The features in Sources/Modules. Sources/Programs/moonraft/Main.swift puts them into the server.
+/// The features in Sources/Modules. Sources/Programs/moonraft/Modules.swift puts them into the server.
 let modules = [
     module(
         "Archive", imports: "CCurl", "CSupport", "CZstd", "Bolt", "Cryptography", "Disk", "KVCodec", "Member",
@@ -153,7 +153,8 @@ let sources: [Target] = [
         nioPosix, protobuf),
     // On a file system that ignores case, a target "moonraft" would share its build directory with the library.
     .executableTarget(
-        name: "MoonraftServer", dependencies: ["MoonraftMember"] + modules.map { .target(name: $0[0].name) },
+        name: "MoonraftServer",
+        dependencies: resolved(["Member", "ModuleKit"]) + modules.map { .target(name: $0[0].name) },
         path: "Sources/Programs/moonraft"),
 ]
 
@@ -172,11 +173,19 @@ let tests: [Target] = [
     systemLibrary("Tests/Support/CSpawn"),
     testSupport("Support/BlockingClient", imports: "Base", "RPC", "Text", deque, nio, nioHTTP2, nioLocks, nioPosix),
     testSupport(
-        "Support/ModuleFixture", imports: "API", "Archive", "Console", "Doctor", "Inspection", "ManagedMembership",
-        "Migration", "ModuleKit", "Peering", "PluginRuntime", "Providers", "RPC", "RemoteSinks", "Replica",
-        "ReplicatedSettings", "Settings", "SignOn", "StateMachine", "Tracing", logging, nio),
+        "Support/ModuleFixture", imports: "API", "ModuleKit", "Peering", "PluginRuntime", "RPC", "Replica", "Settings",
+        "StateMachine", logging, nio),
     testSupport("Support/Scale", named: "TestScale"),
     testSupport("Support/Shell", imports: "CSpawn"),
+    fixture(
+        "APIFixture", imports: "API", "APIOptions", "Base", "BlockingClient", "ModuleFixture", "ModuleKit", "Node",
+        "PluginHost", "PluginRuntime", "RPC", "Replica", "StateMachine", "TOML", "Wire", logging, nio, protobuf),
+    fixture("Basics", named: "TestBasics"),
+    fixture(
+        "NodeFixture", imports: "Base", "Disk", "KVCodec", "Node", "RaftCore", "Replica", "StateMachine", "TestBasics",
+        "Threads"),
+    fixture("PluginFixture", imports: "Base", "Logging", "PluginRuntime", "PluginSinks", "TOML"),
+    fixture("SettingsFixture", imports: "Settings"),
 
     suite(
         "Client/Moonraft", imports: "Moonraft", "Testing", "Wire", inMemoryTracing, logging, metrics, metricsTestKit,
@@ -185,8 +194,8 @@ let tests: [Target] = [
     suite("Core/KVCodec", imports: "KVCodec"),
     suite("Core/MVCC", imports: "KVCodec", "MVCC", "TestScale", exclude: ["testdata"]),
     suite(
-        "Core/Node", imports: "Archive", "Base", "CSupport", "DNS", "Disk", "KVCodec", "MVCC", "Node", "RaftCore",
-        "Replica", "Snapshots", "StateMachine", "Storage", "Text", "Threads"),
+        "Core/Node", imports: "Base", "DNS", "Disk", "KVCodec", "MVCC", "Node", "NodeFixture", "RaftCore", "Replica",
+        "StateMachine", "Storage", "TestBasics", "Text", "Threads"),
     suite(
         "Core/Peering", imports: "Base", "CSupport", "DNS", "Disk", "Formats", "Peering", "RaftCore", "Replica",
         "StateMachine", "TLS", "TestScale", nio, nioLocks, nioPosix),
@@ -195,39 +204,76 @@ let tests: [Target] = [
         "Core/Replica", imports: "Base", "KVCodec", "MVCC", "RaftCore", "Replica", "Simulation", "StateMachine",
         "Storage", "Text"),
     suite(
+        "Core/Snapshots", imports: "Base", "Bolt", "CSupport", "Disk", "KVCodec", "MVCC", "Node", "NodeFixture",
+        "RaftCore", "Replica", "Snapshots", "StateMachine", "Storage", "TestBasics", "Threads"),
+    suite(
         "Core/StateMachine", imports: "Base", "Formats", "KVCodec", "MVCC", "StateMachine", "TestScale", "Upgrade",
         "Wire"),
     suite("Core/Storage", imports: "Base", "CLMDB", "CSupport", "Disk", "KVCodec", "Storage", "TestScale"),
     suite(
-        "EtcdAPI/API", imports: "API", "APIOptions", "AdminWire", "Base", "BlockingClient", "Console", "Doctor",
-        "KVCodec", "MVCC", "Metrics", "Migration", "ModuleFixture", "ModuleKit", "Node", "Peering", "PluginHost",
-        "PluginRuntime", "PluginTools", "RPC", "RemoteSinks", "Replica", "Settings", "SignOn", "StateMachine", "TOML",
+        "EtcdAPI/API", imports: "API", "APIFixture", "APIOptions", "AdminWire", "Base", "BlockingClient", "KVCodec",
+        "MVCC", "Metrics", "Node", "Peering", "PluginHost", "PluginRuntime", "RPC", "Replica", "StateMachine",
         "Threads", "Wire", logging, nio, nioEmbedded, nioLocks, protobuf),
     suite(
         "EtcdAPI/RPC", imports: "Base", "BlockingClient", "CNGHTTP2", "CZlib", "Gzip", "RPC", "TestScale", nio,
         nioEmbedded, nioHTTP1, nioLocks, nioPosix),
     suite(
-        "Lua/Runtime", imports: "AuditSearch", "AuditView", "Base", "CLua", "CPlainLua", "CSupport", "Cryptography",
-        "HTTPClient", "KVCodec", "Logging", "MVCC", "Migration", "ModuleFixture", "PluginRuntime", "PluginSinks",
-        "PluginTools", "Providers", "RPC", "RemoteSinks", "SignOn", "StateMachine", "TOML", "Text"),
+        "Lua/AuditSearch", imports: "AuditSearch", "AuditView", "PluginFixture", "PluginRuntime", "PluginSinks",
+        "PluginTools", "Text"),
     suite(
-        "Modules/Archive", imports: "Archive", "Base", "Bolt", "CSupport", "Cryptography", "Disk", "KVCodec",
-        "Migration", "Node", "RaftCore", "Replica", "Snapshots", "StateMachine", "Storage", "TestScale", "Text",
-        "Threads", "Wire"),
+        "Lua/PluginHost", imports: "API", "APIFixture", "Base", "MVCC", "Metrics", "Node", "PluginHost",
+        "PluginRuntime", "PluginTools", "RPC", "StateMachine", "Wire", logging),
     suite(
-        "Modules/Doctor", imports: "API", "AdminWire", "Archive", "Base", "Doctor", "Metrics", "Migration", "ModuleKit",
-        "Providers", "RPC", "RemoteSinks", "Replica", "Settings", "Tracing", "Wire", logging),
+        "Lua/Runtime", imports: "AuditSearch", "Base", "CLua", "CPlainLua", "CSupport", "Cryptography", "KVCodec",
+        "Logging", "MVCC", "PluginFixture", "PluginRuntime", "PluginSinks", "PluginTools", "RPC", "StateMachine",
+        "TOML", "TestBasics", "Text"),
+    suite("Lua/Sinks", imports: "Cryptography", "PluginFixture", "PluginRuntime", "PluginSinks", "PluginTools", "Text"),
+    suite("Lua/Tools", imports: "PluginFixture", "PluginRuntime", "PluginTools", "TOML", "TestBasics", "Text"),
     suite(
-        "Modules/RemoteSinks", imports: "Base", "Cryptography", "DNS", "HTTPClient", "Logging", "PluginSinks",
-        "RemoteSinks", "Text", "Threads", nio, nioHTTP1, nioPosix),
+        "Modules/Archive", imports: "Archive", "Base", "Cryptography", "Disk", "KVCodec", "MVCC", "ModuleKit", "Node",
+        "NodeFixture", "RaftCore", "Replica", "Server", "Settings", "SettingsFixture", "Snapshots", "StateMachine",
+        "Storage", "TOML", "TestBasics", "TestScale", "Text", "Threads", "Wire"),
+    suite(
+        "Modules/Console", imports: "API", "APIFixture", "APIOptions", "AdminWire", "Base", "Console", "ModuleKit",
+        "Node", "Peering", "PluginHost", "PluginRuntime", "RPC", "Replica", "Settings", "SettingsFixture",
+        "StateMachine"),
+    suite(
+        "Modules/Doctor", imports: "API", "APIFixture", "AdminWire", "Base", "Doctor", "Metrics", "ModuleKit", "Node",
+        "RPC", "Replica", "Server", "Settings", "TestBasics", "Wire", logging),
+    suite("Modules/Inspection", imports: "API", "APIFixture", "AdminWire", "Inspection", "Wire"),
+    suite("Modules/ManagedMembership", imports: "ManagedMembership", "ModuleKit", "Settings", "SettingsFixture"),
+    suite(
+        "Modules/Migration", imports: "API", "APIFixture", "AdminWire", "Base", "KVCodec", "MVCC", "Migration",
+        "ModuleKit", "PluginFixture", "PluginRuntime", "Settings", "SettingsFixture", "Snapshots", "StateMachine",
+        "TestBasics"),
+    suite(
+        "Modules/Providers", imports: "Base", "HTTPClient", "ModuleKit", "PluginFixture", "PluginRuntime",
+        "PluginSinks", "Providers"),
+    suite(
+        "Modules/RemoteSinks", imports: "API", "APIFixture", "AuditSearch", "Base", "Cryptography", "DNS", "HTTPClient",
+        "Logging", "ModuleKit", "PluginFixture", "PluginRuntime", "PluginSinks", "PluginTools", "RPC", "RemoteSinks",
+        "TestBasics", "Text", "Threads", nio, nioHTTP1, nioPosix),
+    suite(
+        "Modules/ReplicatedSettings", imports: "API", "APIFixture", "AdminWire", "ModuleKit", "ReplicatedSettings",
+        "Server", "Settings", "SettingsFixture", "StateMachine", "TOML"),
+    suite(
+        "Modules/SignOn", imports: "API", "APIFixture", "Cryptography", "ModuleKit", "PluginFixture", "PluginRuntime",
+        "SignOn"),
     suite("Modules/Tracing", imports: "Settings", "Tracing"),
     suite(
         "Programs/moonctl", imports: "AdminWire", "Base", "Bolt", "Cryptography", "Disk", "GoText", "KVCodec",
         "Moonraft", "RPC", "Shell", "StateMachine", "TOML", "Text", "Wire", "moonctl", argumentParser, nioPosix,
         protobuf),
     suite(
-        "Server/Settings", imports: "Archive", "Base", "DNS", "Logging", "ModuleFixture", "ReplicatedSettings",
-        "Settings", "StateMachine", "TOML", "Text", logging),
+        "Programs/moonraft", imports: "API", "APIFixture", "Base", "BlockingClient", "KVCodec", "ModuleKit",
+        "PluginRuntime", "PluginTools", "RPC", "Replica", "Server", "Settings", "SettingsFixture", "StateMachine",
+        "TOML", "TestBasics", "Text", "Wire"),
+    suite(
+        "Server/ModuleKit", imports: "API", "APIFixture", "Base", "Metrics", "ModuleFixture", "ModuleKit", "Node",
+        "Settings", "TestBasics", "Wire", nio, protobuf),
+    suite(
+        "Server/Settings", imports: "Base", "DNS", "Logging", "Settings", "SettingsFixture", "TOML", "TestBasics",
+        "Text", logging),
     suite("Support/Base", imports: "Base"),
     suite("Support/Cryptography", imports: "Cryptography", "Text"),
     suite("Support/DNS", imports: "DNS", nio, nioLocks, nioPosix),
@@ -235,8 +281,9 @@ let tests: [Target] = [
     suite("Support/Metrics", imports: "Metrics"),
     suite("Support/Progress", imports: "Progress"),
     suite("Support/TLS", imports: "BlockingClient", "RPC", "Shell", "TLS", nio, nioLocks, nioPosix),
+    suite("Support/TOML", imports: "TOML", "TestBasics"),
     suite("Support/Text", imports: "Text"),
-    suite("Support/Threads", imports: "Threads"),
+    suite("Support/Threads", imports: "TestBasics", "Threads"),
     suite("Support/Wire", imports: "Wire", protobuf),
 ]
 
@@ -339,6 +386,11 @@ func suite(_ path: String, imports: Target.Dependency..., exclude: [String] = []
     return .testTarget(name: name, dependencies: resolved(imports), path: "Tests/Unit/\(path)", exclude: exclude)
 }
 
+/// What several suites share. They import it with `@testable`, so it is a test target, which a plain build leaves out.
+func fixture(_ directory: String, named name: String? = nil, imports: Target.Dependency...) -> Target {
+    .testTarget(name: fullName(name ?? directory), dependencies: resolved(imports), path: "Tests/Support/\(directory)")
+}
+
 func testSupport(_ path: String, named name: String? = nil, imports: Target.Dependency...) -> Target {
     .target(name: name.map(fullName) ?? targetName(path), dependencies: resolved(imports), path: "Tests/\(path)")
 }
@@ -411,11 +463,14 @@ var grpcTransport: Target.Dependency {
 
 /// The targets of scripts/fuzz.sh. Only our own code is instrumented, so only our own code guides the fuzzer.
 @MainActor func fuzzed(_ all: [Target]) -> [Target] {
-    // A program cannot link another program, so moonctl becomes a library.
-    let moonctl = all.filter { $0.name == "moonctl" }.map {
-        Target.target(name: $0.name, dependencies: $0.dependencies, path: $0.path, exclude: ["Moonctl.swift"])
+    // A program cannot link another program, so these become libraries without the file of their entry point.
+    let entryPoints = ["moonctl": "Moonctl.swift", "MoonraftServer": "Main.swift"]
+    let programs = all.compactMap { program in
+        entryPoints[program.name].map {
+            Target.target(name: program.name, dependencies: program.dependencies, path: program.path, exclude: [$0])
+        }
     }
-    let libraries = all.filter { $0.type != .executable && !$0.isTest && $0.name != "MoonraftPrograms" } + moonctl
+    let libraries = all.filter { $0.type != .executable && !$0.isTest && $0.name != "MoonraftPrograms" } + programs
     let generated = ["MoonraftAdminWire", "MoonraftFormats", "MoonraftWire"]
     for target in libraries where target.type != .system && !generated.contains(target.name) {
         target.swiftSettings = [.unsafeFlags(["-sanitize=fuzzer,address"])]
@@ -428,8 +483,9 @@ var grpcTransport: Target.Dependency {
         dependencies: resolved([
             "CLua", "CPlainLua", "CZstd", "Moonraft", "API", "APIOptions", "Accounts", "AdminWire", "Archive",
             "AuditSearch", "AuditView", "Base", "BlockingClient", "Cryptography", "DNS", "Disk", "Doctor", "Formats",
-            "Gzip", "HTTPClient", "KVCodec", "MVCC", "Migration", "ModuleFixture", "Node", "Peering", "PluginHost",
-            "PluginRuntime", "PluginSinks", "PluginTools", "RPC", "RaftCore", "RemoteSinks", "Replica", "Settings",
+            "Gzip", "HTTPClient", "KVCodec", "MVCC", "Migration", "ModuleFixture", "ModuleKit", "Node", "Peering",
+            "PluginHost", "PluginRuntime", "PluginSinks", "PluginTools", "RPC", "RaftCore", "RemoteSinks", "Replica",
+            "Server", "Settings",
             "Snapshots", "StateMachine", "Storage", "TLS", "TOML", "Text", "Tracing", "Wire", "moonctl", logging, nio,
             nioEmbedded, nioPosix,
         ]),

@@ -46,18 +46,21 @@ class Target(NamedTuple):
     source: str
     #: The directory of Sources/Modules that has it.
     module: str | None = None
+    #: The directory of Tests/Unit/Modules that has it.
+    tested_module: str | None = None
 
 
 def read_targets():
     manifest = json.loads(subprocess.check_output(["swift", "package", "--scratch-path", ".build-lint", "dump-package"], cwd=ROOT))
     targets = {}
     for target in manifest["targets"]:
-        top, layer, directory = (target["path"] + "/").split("/")[:3]
+        top, layer, directory, subdirectory = (target["path"] + "//").split("/")[:4]
         targets[target["name"]] = Target(
             layer if top == "Sources" else None,
             {each[kind][0] for each in target["dependencies"] for kind in ("byName", "target") if kind in each},
             "\n".join(path.read_text() for path in (ROOT / target["path"]).rglob("*.swift")),
-            directory if layer == "Modules" else None)
+            directory if layer == "Modules" else None,
+            subdirectory if (layer, directory) == ("Unit", "Modules") else None)
     del targets[AGGREGATE]
     return targets
 
@@ -87,11 +90,11 @@ def may_import(name, target, used_name, used):
 
 def check_layers(targets):
     for name, target in targets.items():
-        for used in sorted(target.dependencies) if target.layer else []:
+        for used in sorted(target.dependencies):
             if targets[used].module:
-                if name != MAIN and target.module != targets[used].module:
-                    yield "%s imports the module %s; only the list in Main.swift may" % (name, used)
-            elif not may_import(name, target, used, targets[used]):
+                if name != MAIN and targets[used].module not in (target.module, target.tested_module):
+                    yield "%s imports the module %s; only its own tests and the list in Modules.swift may" % (name, used)
+            elif target.layer and not may_import(name, target, used, targets[used]):
                 yield "%s belongs to %s, which may not import %s" % (name, target.layer, used)
 
 

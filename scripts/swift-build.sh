@@ -21,6 +21,8 @@ report_seconds=15
 routine='^(\[[0-9]+/[0-9]+\] |(Fetch|Comput|Updat)(ing|ed) |(Creating w|W)orking copy |Building for |remark: Incremental compilation|$)'
 # Warnings about stray files in other packages, and the linker's about a function of Foundation.
 routine+="|libFoundationEssentials.*mktemp' is dangerous|^warning: 'swift-.* are unhandled;|^ +/.*/checkouts/[^ ]*$"
+# A few suites do not need all packages.
+[ -z "${MOONRAFT_SUITES:-}" ] || routine+="|^warning: .* is not used by any target$"
 
 # The compiler works on a whole module at a time, and SwiftPM prints nothing meanwhile.
 running_modules() {

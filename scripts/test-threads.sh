@@ -18,8 +18,8 @@ status=0
 # This build is too slow for the skipped tests. The first waits five seconds for a response behind 5,000 requests. In the
 # second, a hook counts 5,000 keys within its time budget.
 swift test --skip-build --traits Metrics,OpenSSL,Tracing --sanitize=thread --scratch-path .build-tsan --no-parallel \
-    --skip aStreamTakesMoreRenewalsThanItHandlesAtOnce --skip SetTests/bundledPlugins \
-    --filter '^(Core_Node|Core_Peering|EtcdAPI_.*|Lua_.*|Modules_.*|Programs_moonraft|Support_TLS)Tests\.' || status=1
+    --skip aStreamTakesMoreRenewalsThanItHandlesAtOnce --skip BundledPluginTests/bundledPlugins \
+    --filter '^(Core_(Node|Peering|Snapshots)|EtcdAPI_.*|Lua_.*|Modules_.*|Programs_moonraft|Server_ModuleKit|Support_(TLS|Threads))Tests\.' || status=1
 MOONRAFT_BIN="$PWD/.build-tsan/debug/moonraft" scripts/torture.sh torture --seconds "${1:-120}" || status=1
 
 if compgen -G "$reports/report.*" >/dev/null; then

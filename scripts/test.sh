@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the tests in stages, the fast ones first, and prints the time of each.
 #
-#   test.sh --check [FILTER]   lint and unit tests
+#   test.sh --check [FILTER]   lint and unit tests; with a filter, only the suites that match it are built
 #   test.sh                    those, and the other tests of the debug build
 #   test.sh --release          the tests of the optimised build
 #   test.sh --end-to-end       only their last stage, with the programs that are in bin/
@@ -14,7 +14,7 @@ cd "$(dirname "$0")/.."
 mode="${1:-}"
 debug=.build-debug/debug
 # The stages name the programs that they test.
-unset MOONCTL_BIN
+unset MOONCTL_BIN MOONRAFT_SUITES
 times=()
 # The end of a long log must name the tests that have failed.
 export TEST_FAILURES="$(mktemp)"
@@ -24,6 +24,8 @@ background_log="$(mktemp)"
 finish() {
     # On SIGINT, SwiftPM also ends its compilers.
     [ -z "$background" ] || kill -INT -- "-$background" 2>/dev/null
+    # A later run of all tests must not find a program that has only some of them.
+    [ -z "${MOONRAFT_SUITES:-}" ] || rm -f $debug/moonraftPackageTests.xctest
     printf '%s\n' "" "${times[@]}" "== all stages: $SECONDS s"
     head -n 12 "$TEST_FAILURES"
     rm -f "$TEST_FAILURES" "$background_log"
@@ -133,7 +135,11 @@ long_stage() {
 
 case "$mode" in
     --check)
-        in_background scripts/lint.sh ${2:+--changed}
+        if [ -n "${2:-}" ]; then
+            MOONRAFT_SUITES="$(scripts/find-suites.py "$2")" || exit 1
+            export MOONRAFT_SUITES
+        fi
+        in_background env --unset=MOONRAFT_SUITES scripts/lint.sh ${2:+--changed}
         stage "debug build" scripts/build-debug.sh --build-tests
         stage "unit tests" scripts/test-unit.sh "${2:-}"
         stage lint wait_for_background

@@ -267,6 +267,14 @@ groups:
           summary: "{{ $labels.instance }} has replaced a damaged database; check its disk."
           runbook_url: docs/generated/runbook.md#a-database-is-damaged
 
+      - alert: MoonraftLinkLags
+        expr: max by (job, direction) (moonraft_link_lag_seconds) > 30
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The follower of the link with etcd is {{ $value | humanizeDuration }} behind."
+          runbook_url: docs/generated/runbook.md#the-link-with-etcd-lags
+
       - alert: MoonraftBackupsFail
         expr: moonraft_backup_failing == 1
         for: 10m
@@ -301,14 +309,6 @@ groups:
         annotations:
           summary: "The newest restorable point is {{ $value | humanizeDuration }} old."
           runbook_url: docs/generated/runbook.md#backups-are-missing
-
-      - alert: MoonraftLinkLags
-        expr: max by (job, direction) (moonraft_link_lag_seconds) > 30
-        for: 2m
-        labels: {severity: warning}
-        annotations:
-          summary: "The follower of the link with etcd is {{ $value | humanizeDuration }} behind."
-          runbook_url: docs/generated/runbook.md#the-link-with-etcd-lags
   - name: moonraft-limits
     rules:
       - alert: MoonraftNearLimit
@@ -497,6 +497,14 @@ groups:
           summary: "The change feed {{ $labels.plugin }} on {{ $labels.instance }} has left out changes."
           runbook_url: docs/generated/runbook.md#a-change-feed-is-behind
 
+      - alert: MoonraftTracesLost
+        expr: rate(moonraft_tracing_spans_dropped_total[5m]) > 0
+        for: 15m
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.instance }} drops spans."
+          runbook_url: docs/generated/runbook.md#traces-are-lost
+
       - alert: MoonraftReceiverAway
         expr: moonraft_plugin_sink_up == 0
         for: 5m
@@ -527,14 +535,6 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} gets no response from the provider {{ $labels.provider }}."
           runbook_url: docs/generated/runbook.md#a-provider-does-not-respond
-
-      - alert: MoonraftTracesLost
-        expr: rate(moonraft_tracing_spans_dropped_total[5m]) > 0
-        for: 15m
-        labels: {severity: info}
-        annotations:
-          summary: "{{ $labels.instance }} drops spans."
-          runbook_url: docs/generated/runbook.md#traces-are-lost
   - name: moonraft-clients
     rules:
       - alert: MoonraftClientFloods

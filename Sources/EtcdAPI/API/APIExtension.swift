@@ -2,7 +2,7 @@ import MoonraftRPC
 
 /// A method of a module with its handler. Handlers run on the event loop of their call, and must not block.
 package struct MethodRoute: Sendable {
-    let method: Method
+    package let method: Method
     let kind: @Sendable (RequestPath) -> MethodKind
 
     /// `serve` gets the requests of those who may call the method. It ends each one, or throws an `RPCStatus`.

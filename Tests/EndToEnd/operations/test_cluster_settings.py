@@ -1,6 +1,6 @@
 """Settings change while the members run, and no value is ignored in silence (docs/operating/cluster.md).
 
-Tests/Unit/Server/Settings has the rules. These tests observe their effects.
+Tests/Unit/Modules/ReplicatedSettings has the rules. These tests observe their effects.
 """
 
 import json

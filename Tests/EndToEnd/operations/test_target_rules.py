@@ -8,6 +8,7 @@ import pytest
 pytestmark = pytest.mark.moonraft
 LINT = runpy.run_path(str(Path(__file__).resolve().parents[3] / "scripts/check-targets.py"))
 Target = LINT["Target"]
+IMPORTS_CONSOLE = " imports the module Console; only its own tests and the list in Modules.swift may"
 
 
 def target(layer, *imports):
@@ -35,11 +36,20 @@ def test_the_deterministic_targets_have_no_threads():
 
 
 @pytest.mark.parametrize("layer", ["Core", "Server", "Modules", "Programs"])
-def test_only_the_list_in_main_imports_a_module(layer):
+def test_only_the_list_of_the_server_imports_a_module(layer):
     console = target("Modules")._replace(module="Console")
     other = target(layer, "Console")._replace(module="Other" if layer == "Modules" else None)
     assert faults(Console=console, MoonraftServer=target("Programs", "Console")) == []
-    assert faults(Console=console, Other=other) == ["Other imports the module Console; only the list in Main.swift may"]
+    assert faults(Console=console, Other=other) == ["Other" + IMPORTS_CONSOLE]
+
+
+@pytest.mark.parametrize("tested_module", [None, "Other"])
+def test_only_its_own_tests_import_a_module(tested_module):
+    console = target("Modules")._replace(module="Console")
+    tests = target(None, "Console")
+    assert faults(Console=console, Tests=tests._replace(tested_module="Console")) == []
+    assert faults(Console=console, Tests=tests._replace(tested_module=tested_module)) == ["Tests" + IMPORTS_CONSOLE]
+    assert faults(Console=console, MoonraftServer=target("Programs", "Console"), Tests=target(None, "MoonraftServer")) == []
 
 
 def test_a_target_lists_exactly_its_imports():

@@ -9,16 +9,29 @@ import MoonraftModuleFixture
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
+import MoonraftServer
 import MoonraftTOML
 
 @testable import MoonraftAPI
 @testable import MoonraftPluginHost
 
+/// A server whose member never runs, for the fuzzers that need only its methods.
+let idleServer = Result { () throws -> ModuleFixture in
+    let directory = try emptyDirectory("idle")
+    let node = try Node(options: nodeOptions(in: directory)) { fatalError($0) }
+    let set = PluginSet(environment: PluginEnvironment(configurationDirectory: directory, sinkDirectory: directory))
+    let agreement = PluginAgreement(set, logger: Logger(label: "fuzz") { _ in SwiftLogNoOpLogHandler() })
+    let api = SharedServices(node: node, options: APIOptions(), policy: nil, peers: { [] }, agreement: agreement) {
+        fatalError($0)
+    }
+    return try ModuleFixture(api, modules: allModules)
+}
+
 func clientHarnesses() throws -> [Harness] {
     let member = try ServedMember()
     // These would lock out later inputs, or take long. The fuzzer `commands` applies their log entries.
     let leftOut: [MoonraftAPI.Method] = [.authEnable, .memberAdd, .alarm, .importData, .defragment, .snapshot]
-    let methods = MoonraftAPI.Method.allCases.filter { !leftOut.contains($0) }
+    let methods = member.methods.filter { !leftOut.contains($0) }
     let paths = GatewayRoute.all(of: methods).filter { methods.contains($0.value.method) }.keys.sorted()
     let samples: [MoonraftAPI.Method: [UInt8]] = [
         .put: Put("a", "1", prevKV: true).message, .range: Get("a", "z", limit: 2).message, .txn: sampleTxn,
@@ -70,6 +83,7 @@ private final class ServedMember {
         """
 
     private let server: APIServer
+    let methods: [MoonraftAPI.Method]
     let port: Int
     private var client: BlockingClient
 
@@ -91,7 +105,9 @@ private final class ServedMember {
         let api = SharedServices(
             node: node, options: options, policy: policy, peers: { [] }, agreement: PluginAgreement(set, logger: logger)
         ) { fatalError($0) }
-        server = try ModuleFixture(api).server
+        let modules = try ModuleFixture(api, modules: allModules)
+        methods = modules.methods
+        server = modules.server
         node.start(sinks: server.sinks)
         try check(node.waitUntilReady(seconds: 60) && node.waitUntilPublished(seconds: 60))
         port = try accepted(try server.rpc.bind(host: "127.0.0.1", port: 0)?.port)

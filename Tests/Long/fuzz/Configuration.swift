@@ -4,7 +4,8 @@ import Moonraft
 import MoonraftAccounts
 import MoonraftAuditView
 import MoonraftHTTPClient
-import MoonraftModuleFixture
+import MoonraftModuleKit
+import MoonraftServer
 import MoonraftSettings
 import MoonraftTOML
 import MoonraftText
@@ -14,6 +15,8 @@ import MoonraftText
 @testable import MoonraftPluginSinks
 @testable import MoonraftPluginTools
 @testable import moonctl
+
+private let allSettings = SettingTable(allModules)
 
 func configurationHarnesses() throws -> [Harness] {
     let usersFile = try emptyDirectory("users") + "/users.toml"
@@ -35,11 +38,11 @@ func configurationHarnesses() throws -> [Harness] {
         """#
     let binding = "[[plugin]]\nname = \"p\"\nid = \"q\"\nmode = \"off\"\n[plugin.config]\na = 1\n"
     func load(_ flag: String, _ text: String) throws {
-        _ = try LoadedConfiguration.all(flags: CommandLineFlags([flag, "file"], table: .tested), environment: [:]) {
+        _ = try LoadedConfiguration.all(flags: CommandLineFlags([flag, "file"], table: allSettings), environment: [:]) {
             _ in text
         }
     }
-    let settings = ConfigurationPage.reference(.tested)
+    let settings = ConfigurationPage.reference(allSettings)
     // The text lists every setting with its default.
     let sections = settings.split(separator: "\n[").dropFirst().map { section in
         "[" + section.split(separator: "\n").filter { !$0.hasPrefix("#") || $0.contains(" = ") }.joined(separator: "\n")
@@ -63,7 +66,7 @@ func configurationHarnesses() throws -> [Harness] {
         },
         Harness("flags", texts: ["--name=a --listen-client-urls http://127.0.0.1:1 --heartbeat-interval 50"]) {
             _ = try LoadedConfiguration(
-                flags: CommandLineFlags($0.split(separator: " ").map(String.init), table: .tested), environment: [:]
+                flags: CommandLineFlags($0.split(separator: " ").map(String.init), table: allSettings), environment: [:]
             ) { _ in "" }
         },
         Harness("manifest", seeds: bundled("plugin.toml").filter { $0.count < 4096 }) { input in

@@ -25,7 +25,7 @@ var sampleTxn: [UInt8] {
 var sampleWatch: [UInt8] { message { $0.message(1, [10, 1, 0x61, 18, 1, 0x7A, 24, 1, 42, 1, 0, 48, 1]) } }
 
 func messageHarnesses() throws -> [Harness] {
-    let routes = GatewayRoute.all(of: MoonraftAPI.Method.allCases).sorted { $0.key < $1.key }.map(\.value)
+    let routes = GatewayRoute.all(of: try idleServer.get().methods).sorted { $0.key < $1.key }.map(\.value)
     let txn = UInt8(try accepted(routes.firstIndex { $0.method == .txn }))
     var identity = PeerIdentity(clusterID: 1, memberID: 2, name: "a", peerURLs: ["http://a:1"], productVersion: "1.2.3")
     identity.gossip = ["plugins": ["p"]]

@@ -2,59 +2,14 @@
 
 import Logging
 import MoonraftAPI
-import MoonraftArchive
-import MoonraftConsole
-import MoonraftDoctor
-import MoonraftInspection
-import MoonraftMigration
-import MoonraftManagedMembership
 import MoonraftModuleKit
 import MoonraftPeering
 import MoonraftPluginRuntime
-import MoonraftProviders
 import MoonraftRPC
-import MoonraftRemoteSinks
 import MoonraftReplica
-import MoonraftReplicatedSettings
 import MoonraftSettings
-import MoonraftSignOn
 import MoonraftStateMachine
-import MoonraftTracing
 import NIOCore
-
-/// The modules that add methods or settings.
-package let testedModules: [any Module.Type] = [
-    MigrationModule.self,
-    ArchiveModule.self,
-    TracingModule.self,
-    DoctorModule.self,
-    ManagedMembershipModule.self,
-    ReplicatedSettingsModule.self,
-    ConsoleModule.self,
-    InspectionModule.self,
-    RemoteSinksModule.self,
-    SignOnModule.self,
-    ProvidersModule.self,
-]
-
-package let testedExtensions = PluginExtensions(of: testedModules)
-
-extension Method {
-    /// The built-in methods and those of ``testedModules``. A test compares this list with what a server has.
-    package static let allCases: [Method] =
-        builtIn + [
-            .importData, .link, .migrationReport,
-            .consoleFigures, .consoleActivity, .consoleViewer,
-            .diagnose, .emergencyDiagnose,
-            .settingsShow, .settingsHistory, .settingsDiff, .settingsApply,
-            .history, .usage, .auditSearch, .memberPlugins, .scan, .eval, .listHoldings, .endHolding,
-            .sinkStatus, .sinkTest, .sinkDeadLetters, .sinkReplay, .whoAmI,
-        ]
-}
-
-extension SettingTable {
-    package static let tested = SettingTable(testedModules)
-}
 
 package struct ModuleFixture: Sendable {
     package let member: MemberHandle
@@ -63,7 +18,7 @@ package struct ModuleFixture: Sendable {
 
     /// - Parameter flags: the settings of the modules.
     package init(
-        _ api: SharedServices, modules: [any Module.Type] = testedModules, flags: [String] = [],
+        _ api: SharedServices, modules: [any Module.Type], flags: [String] = [],
         rpc: RPCServerConfiguration = RPCServerConfiguration(), admin: PluginAdministration? = nil
     ) throws {
         let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
@@ -77,6 +32,9 @@ package struct ModuleFixture: Sendable {
         server = try APIServer(
             api, extensions: host.modules, configuration: rpc, loopCount: 1, admin: admin, logger: logger)
     }
+
+    /// The built-in methods and those of the modules.
+    package var methods: [Method] { Method.builtIn + host.modules.flatMap(\.routes).map(\.method) }
 
     private struct Alone: Peers {
         let members: [Member]

@@ -1,1 +1,1 @@
-../../StateMachineTests/AuthMachine.swift
+../../../Unit/Core/StateMachine/AuthMachine.swift

@@ -1,1 +1,1 @@
-../../PluginRuntimeTests/LuaComparison.swift
+../../../Unit/Lua/Runtime/LuaComparison.swift

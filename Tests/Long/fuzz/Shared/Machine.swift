@@ -1,1 +1,1 @@
-../../StateMachineTests/Machine.swift
+../../../Unit/Core/StateMachine/Machine.swift

@@ -1,1 +1,1 @@
-../../StateMachineTests/RandomCommands.swift
+../../../Unit/Core/StateMachine/RandomCommands.swift

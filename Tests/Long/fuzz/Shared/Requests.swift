@@ -1,1 +1,1 @@
-../../StateMachineTests/Requests.swift
+../../../Unit/Core/StateMachine/Requests.swift

@@ -1,1 +1,1 @@
-../../StateMachineTests/SplitMix.swift
+../../../Unit/Core/StateMachine/SplitMix.swift

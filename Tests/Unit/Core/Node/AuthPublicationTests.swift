@@ -13,6 +13,7 @@ import Synchronization
 import Testing
 
 @testable import MoonraftNode
+@testable import MoonraftNodeFixture
 
 /// Notes what the node publishes at the moment of the response.
 private final class Witness: ResponseWaiter {

@@ -5,6 +5,7 @@ import Testing
 
 @testable import MoonraftReplica
 @testable import MoonraftStorage
+@testable import MoonraftTestBasics
 
 struct DiskBudgetTests {
     private let budget = DiskBudget(WALConfiguration())
@@ -76,14 +77,10 @@ struct DiskBudgetTests {
 
     // MARK: The documented size of a volume
 
-    private func text(of path: String) throws -> String {
-        let root = #filePath.split(separator: "/", omittingEmptySubsequences: false).dropLast(5)
-        return try String(contentsOfFile: (root + [path[...]]).joined(separator: "/"), encoding: .utf8)
-    }
-
     private func documentedBytes(quota: Int64) throws -> Int64 {
         let formula = try #require(
-            try text(of: "docs/operating/sizing.md").firstMatch(of: #/volume = ([\d.]+) × quota \+ (\d+) MiB/#))
+            try Repository.text(of: "docs/operating/sizing.md").firstMatch(
+                of: #/volume = ([\d.]+) × quota \+ (\d+) MiB/#))
         let factor = try #require(Double(formula.1))
         let constant = try #require(Int64(formula.2))
         return Int64(factor * Double(quota)) + constant * mebibyte
@@ -101,7 +98,7 @@ struct DiskBudgetTests {
     }
 
     @Test func theVolumeOfTheChartFitsTheDefaultQuotaAndAnIndexOf256MiB() throws {
-        let values = try text(of: "deploy/helm/moonraft/values.yaml")
+        let values = try Repository.text(of: "deploy/helm/moonraft/values.yaml")
         let size = try #require(values.firstMatch(of: #/\nstorage:\n  size: (\d+)Gi/#).flatMap { Int64($0.1) })
         let needed = try documentedBytes(quota: StateMachineConfiguration.defaultQuotaBytes) + 2 * 256 * mebibyte
         #expect(needed + 128 * 2_000_000 <= size << 30)

@@ -10,6 +10,7 @@ import MoonraftThreads
 import Testing
 
 @testable import MoonraftNode
+@testable import MoonraftNodeFixture
 
 private func withDirectory(_ body: (String) throws -> Void) throws {
     let directory = FileManager.default.temporaryDirectory

@@ -3,6 +3,7 @@ import MoonraftBase
 import Testing
 
 @testable import MoonraftNode
+@testable import MoonraftNodeFixture
 @testable import MoonraftReplica
 @testable import MoonraftStateMachine
 

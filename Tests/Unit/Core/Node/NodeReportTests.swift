@@ -7,7 +7,9 @@ import MoonraftStateMachine
 import Testing
 
 @testable import MoonraftNode
+@testable import MoonraftNodeFixture
 @testable import MoonraftReplica
+@testable import MoonraftTestBasics
 
 @Suite struct NodeReportTests {
     private let directory: TemporaryDirectory

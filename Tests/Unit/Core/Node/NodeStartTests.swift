@@ -9,7 +9,9 @@ import MoonraftText
 import Testing
 
 @testable import MoonraftNode
+@testable import MoonraftNodeFixture
 @testable import MoonraftReplica
+@testable import MoonraftTestBasics
 
 @Suite struct NodeStartTests {
     private let directory: TemporaryDirectory

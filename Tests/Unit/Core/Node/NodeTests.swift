@@ -12,6 +12,7 @@ import Synchronization
 import Testing
 
 @testable import MoonraftNode
+@testable import MoonraftNodeFixture
 
 private func open(_ directory: String) throws -> Node {
     var options = NodeOptions()

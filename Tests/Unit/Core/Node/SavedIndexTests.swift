@@ -11,6 +11,8 @@ import MoonraftThreads
 import Testing
 
 @testable import MoonraftNode
+@testable import MoonraftNodeFixture
+@testable import MoonraftTestBasics
 
 @Suite final class SavedIndexTests {
     private let directory = FileManager.default.temporaryDirectory.appendingPathComponent(

@@ -14,6 +14,7 @@ import Synchronization
 import Testing
 
 @testable import MoonraftNode
+@testable import MoonraftTestBasics
 
 @Suite struct SnapshotInstallTests {
     private let path = FileManager.default.temporaryDirectory

@@ -11,6 +11,7 @@ import Synchronization
 import Testing
 
 @testable import MoonraftNode
+@testable import MoonraftTestBasics
 
 /// Runs the turn where an event loop would: at the end of its round.
 private final class Round: TurnScheduler {

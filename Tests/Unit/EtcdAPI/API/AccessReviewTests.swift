@@ -5,6 +5,7 @@ import MoonraftWire
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 
 @Suite struct AccessReviewTests {
     private typealias Response = Etcdserverpb_WatchResponse

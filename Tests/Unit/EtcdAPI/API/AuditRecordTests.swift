@@ -2,32 +2,11 @@
 
 import Foundation
 import MoonraftBase
-import MoonraftMigration
 import MoonraftWire
 import Testing
 
 @testable import MoonraftAPI
-
-/// A plugin that writes a Lua expression about each record `r`, and has these other hooks.
-private func auditor(
-    _ fields: String, hooks: [String] = [], _ others: String = "", stage: String? = "completed"
-) -> (hooks: [String], lua: String) {
-    let lua = """
-        local out
-        return {
-          init = function() out = sink.open{ path = "audit", sync = "never" } end,
-          audit = function(r)
-            if r.key == "unwritable " .. r.stage then return false, "disk full" end
-            if \(stage.map { "r.stage ~= '\($0)'" } ?? "false") then return end
-            local words = table.pack(\(fields))
-            for i = 1, words.n do words[i] = tostring(words[i]) end
-            return out:write(table.concat(words, " "))
-          end,
-          \(others)
-        }
-        """
-    return (["init", "audit"] + hooks, lua)
-}
+@testable import MoonraftAPIFixture
 
 @Suite struct AuditRecordTests {
     private let validator = """
@@ -39,7 +18,7 @@ private func auditor(
 
     @Test func bothStagesReportHowTheRequestWent() throws {
         let fields = "r.stage, r.key, r.allowed, r.code, r.message, r.result_revision or 0"
-        try withNode(plugin: auditor(fields, hooks: ["admit_validate"], validator, stage: nil)) { served in
+        try withNode(plugin: auditingPlugin(fields, hooks: ["admit_validate"], validator, stage: nil)) { served in
             for key in ["good", "bad", "guarded"] { _ = served.write(key) }
             served.call(.put, Encoded.put("leased", lease: 9))
             let lines = served.lines("audit", count: 8)
@@ -57,7 +36,7 @@ private func auditor(
     @Test func aRecordHasThePlaceOfItsWriteAndTimesInTheirUnits() throws {
         let fields = "r.term, r.index, r.hooks_us, r.raft_us, r.total_us, r.time"
         let busy = "authz = function() for i = 1, 20000 do end end,"
-        try withNode(plugin: auditor(fields, hooks: ["authz"], busy)) { served in
+        try withNode(plugin: auditingPlugin(fields, hooks: ["authz"], busy)) { served in
             let before = Date().timeIntervalSince1970
             let start = ContinuousClock.now
             #expect(served.write("k") == .ok)
@@ -76,7 +55,7 @@ private func auditor(
     }
 
     @Test func aRejectionShowsTheIDOfItsRecordsButKeepsTheTextsOfEtcd() throws {
-        try withNode(plugin: auditor("r.id", hooks: ["admit_validate"], validator)) { served in
+        try withNode(plugin: auditingPlugin("r.id", hooks: ["admit_validate"], validator)) { served in
             let ends = try [Encoded.put("bad"), Encoded.put("guarded"), Encoded.put("k", lease: 9), []].map {
                 try served.open(.put, $0).end()
             }
@@ -94,7 +73,7 @@ private func auditor(
     }
 
     @Test func requestsAreNumberedInBase36() throws {
-        try withNode(plugin: auditor("r.id")) { served in
+        try withNode(plugin: auditingPlugin("r.id")) { served in
             let ids = try served.onLoop { loop in
                 (0..<1300).compactMap { _ in loop.path.gate.map { $0.outbox.requestID($0.outbox.nextRequestNumber()) } }
             }
@@ -104,7 +83,7 @@ private func auditor(
     }
 
     @Test func aWriteIsRejectedIfItsDecisionCannotBeRecordedAndAMissingResultIsCounted() throws {
-        try withNode(plugin: auditor("r.key, r.code")) { served throws in
+        try withNode(plugin: auditingPlugin("r.key, r.code")) { served throws in
             for _ in 0..<2 { #expect(served.write("unwritable decided").code == .failedPrecondition) }
             #expect(served.write("unwritable completed") == .ok)
             #expect(served.write("last") == .ok)
@@ -120,7 +99,7 @@ private func auditor(
     }
 
     @Test func optionalRecordsArriveInOrderWhateverTheirSize() throws {
-        try withNode(plugin: auditor("r.stage, r.key, r.value_size", stage: nil)) { served in
+        try withNode(plugin: auditingPlugin("r.stage, r.key, r.value_size", stage: nil)) { served in
             try served.rebind("allow_relax = true\n[plugin.failure]\naudit = \"open\"")
             let sizes = [1, 300_000, 2]
             for size in sizes { #expect(served.write("k", String(repeating: "x", count: size)) == .ok) }
@@ -133,17 +112,17 @@ private func auditor(
     @Test(arguments: [true, false])
     func eachMessageOfAStreamHasOneRecord(isAllowed: Bool) throws {
         let gate = "authz = function() return \(isAllowed) end,"
-        let plugin = auditor("r.rpc, r.code, r.allowed", hooks: ["authz"], gate)
-        try withNode(plugin: plugin, flags: consoleOn) { served throws in
+        let plugin = auditingPlugin("r.rpc, r.code, r.allowed", hooks: ["authz"], gate)
+        try withNode(plugin: plugin) { served throws in
             let calls: [(MoonraftAPI.Method, [UInt8], String)] = [
                 (.rangeStream, Encoded.range("k"), "range"), (.snapshot, [], "snapshot"),
                 (.watch, Encoded.watch("k"), "watch"), (.leaseKeepAlive, Encoded.id(1), "lease_keep_alive"),
-                (.consoleFigures, [], "status"), (.unlock, Encoded.name("q/1"), "delete_range"),
-                (.leader, Encoded.name("q"), "range"), (.importData, [], "import"),
+                (.unlock, Encoded.name("q/1"), "delete_range"),
+                (.leader, Encoded.name("q"), "range"),
             ]
-            for (number, (method, message, name)) in calls.enumerated() where method != .importData || !isAllowed {
+            for (number, (method, message, name)) in calls.enumerated() {
                 let stream = try served.open(method, message)
-                if [.watch, .leaseKeepAlive, .consoleFigures].contains(method) {
+                if [.watch, .leaseKeepAlive].contains(method) {
                     _ = stream.receive(timeout: .seconds(30))
                 } else if try stream.end().status == .permissionDenied {
                     #expect(!isAllowed)
@@ -156,11 +135,11 @@ private func auditor(
     }
 
     @Test func aStreamThatIsCancelledWhileItsDecisionIsRecordedGetsItsResultRecordedToo() throws {
-        let plugin = auditor("r.stage", stage: nil)
-        try withNode(plugin: plugin, flags: consoleOn) { served throws in
+        let plugin = auditingPlugin("r.stage", stage: nil)
+        try withNode(plugin: plugin) { served throws in
             let calls: [(MoonraftAPI.Method, [UInt8])] = [
                 (.rangeStream, Encoded.range("k")), (.snapshot, []), (.watch, Encoded.watch("k")),
-                (.leaseKeepAlive, Encoded.id(1)), (.consoleFigures, []),
+                (.leaseKeepAlive, Encoded.id(1)),
             ]
             for (number, (method, message)) in calls.enumerated() {
                 _ = try InProcessCall(served, method, message, isCancelled: true)
@@ -171,7 +150,7 @@ private func auditor(
     }
 
     @Test func locksAndElectionsAreRecordedAsTheRequestsOfWhichTheyConsist() throws {
-        try withNode(plugin: auditor("r.rpc, r.code, r.result_revision or 0")) { served in
+        try withNode(plugin: auditingPlugin("r.rpc, r.code, r.result_revision or 0")) { served in
             #expect(served.call(.lock, Encoded.campaign("q", lease: 0)) == .ok)
             #expect(served.call(.lock, Encoded.campaign("r", lease: 9)).code == .unknown)
             let observer = try served.open(.observe, Encoded.name("q"))
@@ -183,7 +162,7 @@ private func auditor(
     }
 
     @Test func aLoginIsRecordedWithItsNameAndARejectionWithItsUser() throws {
-        try withUsers(plugin: auditor("r.rpc, r.name, r.user, r.code")) { served, root, guest in
+        try withUsers(plugin: auditingPlugin("r.rpc, r.name, r.user, r.code")) { served, root, guest in
             served.call(.authenticate, Encoded.names("guest", "wrong"))
             served.call(.userDelete, Encoded.name("root"), metadata: guest)
             served.call(.authStatus, metadata: root)
@@ -197,7 +176,7 @@ private func auditor(
     }
 
     @Test func aBindingForDecisionsOnlyGetsFailedLoginsAndEarlyRejections() throws {
-        try withUsers(plugin: auditor("r.rpc, r.allowed", stage: nil)) { served, _, guest in
+        try withUsers(plugin: auditingPlugin("r.rpc, r.allowed", stage: nil)) { served, _, guest in
             try served.rebind("match.stages = [\"decided\"]")
             served.call(.authenticate, Encoded.names("guest", "wrong"))
             #expect(served.write("closed", as: guest) == .permissionDenied)
@@ -206,7 +185,7 @@ private func auditor(
     }
 
     @Test func everyUserMayAskWhetherAuthenticationIsOnWhileItsRecordIsWritten() throws {
-        try withUsers(plugin: auditor("r.rpc")) { served, _, guest in
+        try withUsers(plugin: auditingPlugin("r.rpc")) { served, _, guest in
             #expect(served.call(.authStatus, metadata: guest) == .ok)
         }
     }

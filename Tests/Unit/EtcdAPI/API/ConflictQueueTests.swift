@@ -3,6 +3,7 @@ import NIOCore
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 @testable import MoonraftPluginRuntime
 
 /// Each test runs on the event loop, so the queue checks its waiters only when the test says so.

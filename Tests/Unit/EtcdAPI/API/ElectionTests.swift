@@ -8,6 +8,7 @@ import MoonraftWire
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 
 @Suite struct ElectionTests {
     private func exists(_ served: ServedNode, _ key: String) -> Bool { (try? served.read(key)) != nil }

@@ -28,7 +28,7 @@ import Testing
     }
 
     private func write(_ response: some Message, _ path: String) throws -> String {
-        let route = try #require(GatewayRoute.all(of: MoonraftAPI.Method.allCases)[path])
+        let route = try #require(GatewayRoute.all(of: MoonraftAPI.Method.builtIn)[path])
         let bytes: [UInt8] = try response.serializedBytes()
         return String(decoding: try bytes.withUnsafeBytes(route.json(ofResponse:)), as: UTF8.self)
     }

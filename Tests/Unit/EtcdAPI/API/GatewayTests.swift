@@ -5,6 +5,7 @@ import MoonraftRPC
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 
 @Suite struct GatewayTests {
     private func error(_ http: Int, _ code: Int, _ text: String) -> String {
@@ -26,19 +27,14 @@ import Testing
             auth/user/changepw UserChangePassword auth/user/grant UserGrantRole auth/user/revoke UserRevokeRole
             auth/role/add RoleAdd auth/role/get RoleGet auth/role/list RoleList auth/role/delete RoleDelete
             auth/role/grant RoleGrantPermission auth/role/revoke RoleRevokePermission lock/lock Lock lock/unlock Unlock
-            procedure/call Call holdings/list List holdings/end End
-            election/campaign Campaign election/proclaim Proclaim election/leader Leader election/observe Observe
-            election/resign Resign console/figures Figures console/activity Activity console/viewer Viewer
-            inspection/dryrun DryRun inspection/history History inspection/usage Usage inspection/audit Audit
-            inspection/plugins Plugins plugins/list List plugins/piece GetPiece plugins/activate Activate
-            inspection/scan Scan plugins/run RunJob inspection/diagnose Diagnose
-            inspection/emergency-diagnose EmergencyDiagnose
-            signon/whoami WhoAmI
+            procedure/call Call election/campaign Campaign election/proclaim Proclaim election/leader Leader
+            election/observe Observe election/resign Resign inspection/dryrun DryRun plugins/list List plugins/piece
+            GetPiece plugins/activate Activate plugins/run RunJob
             """
         var words = expected.split(whereSeparator: \.isWhitespace).map(String.init)[...]
         var names: [String: String] = [:]
         while let path = words.popFirst() { names[path] = words.popFirst() }
-        #expect(GatewayRoute.all(of: MoonraftAPI.Method.allCases).mapValues(\.method.name) == names)
+        #expect(GatewayRoute.all(of: MoonraftAPI.Method.builtIn).mapValues(\.method.name) == names)
     }
 
     @Test func errorsHaveTheFieldsOfOldAndNewClients() throws {
@@ -96,32 +92,8 @@ import Testing
                 #expect(response.summary == "200 " && response.headers["access-control-allow-origin"] == "*")
                 #expect(response.headers["access-control-allow-headers"] == "accept, content-type, authorization")
                 #expect(try still.http("POST", "/v3/kv/put", ["Origin": "https://b.example"]).status == 400)
-                // The console's statistics are not for them.
-                #expect(try still.http("POST", "/v3/console/figures", ["Origin": "https://b.example"]).status == 403)
-                #expect(try still.http("POST", "/v3/console/activity", ["Origin": "null"]).status == 403)
-                let own = ["Origin": "https://LOCALHOST:2379"]
-                #expect(try still.http("POST", "/v3/console/figures", own).status == 501)
             }
         }
-    }
-
-    @Test func aPageOfAnotherSiteCannotUseTheTokenThatAProxyAdds() throws {
-        func statuses(hasConsole: Bool, origins: Set<String>, _ headers: [[String: String]]) throws -> [Int] {
-            var statuses: [Int] = []
-            try withStillNode(flags: hasConsole ? consoleOn : [], options: { $0.http.origins = origins }) { still in
-                statuses = try headers.map { Int(try still.http("POST", "/v3/kv/put", $0).status) }
-            }
-            return statuses
-        }
-        let foreign = ["Origin": "https://b.example", "Authorization": "Bearer t"]
-        let harmless = [
-            ["Origin": "https://b.example"], ["Authorization": "Bearer t"],
-            ["Origin": "https://localhost:2379", "Authorization": "Bearer t"],
-        ]
-        #expect(try statuses(hasConsole: true, origins: ["*"], [foreign] + harmless) == [403, 400, 400, 400])
-        #expect(try statuses(hasConsole: true, origins: [], [foreign]) == [403])
-        #expect(try statuses(hasConsole: true, origins: ["*", "https://b.example"], [foreign]) == [400])
-        #expect(try statuses(hasConsole: false, origins: ["*"], [foreign]) == [400])
     }
 
     @Test func pagesOfOtherOriginsThanTheListedOnesAreRejected() throws {

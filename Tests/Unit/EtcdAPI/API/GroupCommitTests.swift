@@ -5,6 +5,7 @@ import NIOEmbedded
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 
 @Suite struct GroupCommitTests {
     @Test func proposalsLeaveTheLoopInFullGroupsOrAtTheEndOfTheRound() throws {

@@ -7,6 +7,7 @@ import SwiftProtobuf
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 
 @Suite struct HealthPageTests {
     private func health(_ reason: String) -> String {
@@ -114,7 +115,7 @@ import Testing
                 let response = try still.http("POST", path)
                 #expect(response.status == 405 && response.headers["allow"] == "GET", "\(path)")
             }
-            for path in ["/", "/health/x", "/version/x", "/metrics/x", "/livez/serializable_read/x", "/console/"] {
+            for path in ["/", "/health/x", "/version/x", "/metrics/x", "/livez/serializable_read/x"] {
                 #expect(try still.http("GET", path).status == 404, "\(path)")
             }
             #expect(try still.http("GET", "/v2/keys").status == 501)
@@ -122,13 +123,13 @@ import Testing
     }
 
     @Test func theListenerForScrapersServesNothingElse() throws {
-        try withStillNode(flags: consoleOn) { still in
+        try withStillNode { still in
             still.lead()
             let scraped = try still.server.makeMetricsServer()
             for path in ["/metrics", "/health", "/livez", "/readyz"] {
                 #expect(try still.http("GET", path, on: scraped).status == 200, "\(path)")
             }
-            for path in ["/plugins", "/console/", "/v3/kv/range", "/version"] {
+            for path in ["/plugins", "/v3/kv/range", "/version"] {
                 #expect(try still.http("GET", path, on: scraped).status == 404, "\(path)")
             }
         }
@@ -164,29 +165,13 @@ import Testing
         }
     }
 
-    @Test(arguments: ["/plugins", "//plugins", "/plugins//reload/", "//plugins/reload", "//console/"])
+    @Test(arguments: ["/plugins", "//plugins", "/plugins//reload/", "//plugins/reload"])
     func noSpellingOfAnAdministrativePathIsOpenToOtherOrigins(path: String) throws {
-        try withStillNode(flags: consoleOn) { still in
+        try withStillNode { still in
             for method in ["OPTIONS", "GET"] {
                 let response = try still.http(method, path, ["Origin": "https://elsewhere.example"])
                 #expect(response.status != 404 && response.headers["access-control-allow-origin"] == nil)
             }
-        }
-    }
-
-    @Test func theConsoleRunsOnlyItsOwnScriptsAndInNoFrame() throws {
-        try withStillNode(flags: consoleOn) { still in
-            let moved = try still.http("GET", "/console")
-            #expect(moved.status == 308 && moved.headers["location"] == "console/")
-            let page = try still.http("GET", "/console/")
-            #expect(page.status == 200 && page.headers["content-type"]?.hasPrefix("text/html") == true)
-            for rule in ["default-src 'none';", "script-src 'self';", "connect-src 'self';", "frame-ancestors 'none'"] {
-                #expect(page.headers["content-security-policy"]?.contains(rule) == true, "\(rule)")
-            }
-            #expect(page.headers["x-frame-options"] == "DENY" && page.headers["access-control-allow-origin"] == nil)
-            #expect(try still.http("HEAD", "/console/").status == 200)
-            #expect(try still.http("POST", "/console/").status == 405)
-            #expect(try still.http("GET", "/console/missing.js").status == 404)
         }
     }
 

@@ -8,6 +8,7 @@ import NIOCore
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 
 @Suite struct IndexSharesTests {
     private var shares = Self.newShares()

@@ -8,6 +8,7 @@ import MoonraftWire
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 
 private typealias Response = Etcdserverpb_WatchResponse
 

@@ -9,6 +9,7 @@ import MoonraftWire
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 
 @Test func aWriteThatWouldNotFitIntoTheQuotaIsRejected() throws {
     try withNode(options: { $0.quotaBytes = 1 << 20 }) { served in

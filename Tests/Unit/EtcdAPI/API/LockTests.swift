@@ -7,6 +7,7 @@ import MoonraftWire
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 
 private let election = Data("e".utf8)
 

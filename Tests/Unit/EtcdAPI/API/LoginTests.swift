@@ -8,6 +8,7 @@ import MoonraftWire
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 @testable import MoonraftRPC
 
 @Suite struct LoginTests {
@@ -137,10 +138,9 @@ import Testing
         }
         let keyed: Set<MoonraftAPI.Method> = [
             .range, .rangeStream, .put, .deleteRange, .txn, .watch, .leaseRevoke, .leaseKeepAlive, .leaseTimeToLive,
-            .leaseLeases, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign, .call, .dryRun, .history,
-            .usage,
+            .leaseLeases, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign, .call, .dryRun,
         ]
-        #expect(Set(MoonraftAPI.Method.allCases.filter(\.usesKeys)) == keyed)
+        #expect(Set(MoonraftAPI.Method.builtIn.filter(\.usesKeys)) == keyed)
     }
 
     @Test func withoutUsersAPluginSaysWhoEachCallerIs() throws {

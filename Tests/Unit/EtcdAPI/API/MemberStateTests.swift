@@ -2,14 +2,13 @@
 
 import Foundation
 import MoonraftBase
-import MoonraftMigration
 import MoonraftNode
-import MoonraftSignOn
 import MoonraftStateMachine
 import MoonraftWire
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 
 @Suite struct MemberStateTests {
     private let needsLeader = [("hasleader", "true")]
@@ -17,7 +16,7 @@ import Testing
 
     /// The methods that do not end with `rejection`. Their message is broken, so that none of them waits.
     private func methods(of still: StillNode, notRejectedWith rejection: RPCStatus) throws -> Set<MoonraftAPI.Method> {
-        let all = MoonraftAPI.Method.allCases.filter { $0 != .snapshot }
+        let all = MoonraftAPI.Method.builtIn.filter { $0 != .snapshot }
         return Set(try all.filter { try still.outcome($0, [0xFF]) != rejection })
     }
 
@@ -82,10 +81,7 @@ import Testing
             let rejection = RPCStatus(.failedPrecondition, "etcdserver: rpc not supported for learner")
             let served = try methods(of: still, notRejectedWith: rejection)
             #expect(
-                served == [
-                    .status, .range, .consoleFigures, .consoleActivity, .consoleViewer, .usage, .pluginStatus,
-                    .pluginReload, .diagnose, .emergencyDiagnose, .whoAmI,
-                ])
+                served == [.status, .range, .pluginStatus, .pluginReload])
             #expect(still.isWaiting(try still.open(.snapshot)))
             #expect(try still.outcome(.range, Encoded.range("k")) == rejection)
             #expect(try still.outcome(.range, Encoded.range("k") { $0.serializable = true }) == .ok)
@@ -98,12 +94,10 @@ import Testing
             still.node.status.set(.importing)
             let rejection = RPCStatus(ApplyError.importing)
             let expected: Set<MoonraftAPI.Method> = [
-                .importData, .link, .migrationReport, .hashKV, .authenticate, .authStatus, .healthCheck, .healthWatch,
-                .status, .alarm,
-                .defragment, .moveLeader, .downgrade, .memberAdd, .memberRemove, .memberUpdate, .memberPromote,
-                .memberList, .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece,
-                .pluginStatus, .pluginReload, .consoleFigures, .consoleViewer, .diagnose, .emergencyDiagnose,
-                .whoAmI,
+                .hashKV, .authenticate, .authStatus, .healthCheck, .healthWatch, .status, .alarm, .defragment,
+                .moveLeader, .downgrade, .memberAdd, .memberRemove, .memberUpdate, .memberPromote, .memberList,
+                .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece, .pluginStatus,
+                .pluginReload,
             ]
             #expect(try methods(of: still, notRejectedWith: rejection) == expected)
             #expect(try still.outcome(.snapshot) == rejection)
@@ -184,10 +178,10 @@ import Testing
     }
 
     @Test func streamsAreNotifiedWhenTheServerStops() throws {
-        try withStillNode(flags: consoleOn) { still throws in
+        try withStillNode { still throws in
             let calls: [(MoonraftAPI.Method, [UInt8])] = [
                 (.watch, Encoded.watch("k")), (.leaseKeepAlive, Encoded.id(1)), (.observe, Encoded.name("e")),
-                (.lock, Encoded.campaign("l", lease: 1)), (.consoleFigures, []), (.healthWatch, []),
+                (.lock, Encoded.campaign("l", lease: 1)), (.healthWatch, []),
             ]
             for (method, message) in calls {
                 let call = try InProcessCall(still, method, message)

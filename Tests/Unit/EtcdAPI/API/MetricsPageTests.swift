@@ -9,6 +9,7 @@ import MoonraftThreads
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 @testable import MoonraftNode
 @testable import MoonraftPeering
 @testable import MoonraftRPC

@@ -5,6 +5,7 @@ import MoonraftWire
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 @testable import MoonraftRPC
 
 @Suite struct NestedReadTests {

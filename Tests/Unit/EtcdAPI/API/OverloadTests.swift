@@ -10,6 +10,7 @@ import NIOCore
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 @testable import MoonraftRPC
 
 @Suite struct WindowControllerTests {

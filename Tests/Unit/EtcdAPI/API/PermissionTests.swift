@@ -4,37 +4,18 @@ import Foundation
 import MoonraftAPIOptions
 import MoonraftBase
 import MoonraftBlockingClient
-import MoonraftMigration
 import MoonraftRPC
-import MoonraftRemoteSinks
 import MoonraftReplica
-import MoonraftSignOn
 import MoonraftStateMachine
 import MoonraftWire
 import Testing
 
 @testable import MoonraftAPI
-
-/// Runs `body` with authentication on, and with the tokens of root and guest.
-func withUsers(
-    plugin: (hooks: [String], lua: String)? = nil, flags: [String] = [], options: (inout APIOptions) -> Void = { _ in },
-    _ body: (ServedNode, _ root: CallHeaders, _ guest: CallHeaders) throws -> Void
-) throws {
-    try withNode(
-        plugin: plugin, flags: flags,
-        options: {
-            $0.passwordCost = 4
-            options(&$0)
-        }
-    ) { served in
-        served.switchAuthenticationOn()
-        try body(served, try served.logIn("root"), try served.logIn("guest"))
-    }
-}
+@testable import MoonraftAPIFixture
 
 @Suite struct PermissionTests {
     private func methods(_ isIncluded: (MoonraftAPI.Method) throws -> Bool) rethrows -> Set<MoonraftAPI.Method> {
-        Set(try MoonraftAPI.Method.allCases.filter(isIncluded))
+        Set(try MoonraftAPI.Method.builtIn.filter(isIncluded))
     }
 
     private func grant(_ id: Int64) -> [UInt8] {
@@ -62,33 +43,16 @@ func withUsers(
             #expect(try allowed("root") == methods(\.needsUser))
             // Leases and locks are evaluated later, by their keys.
             let expected: Set<MoonraftAPI.Method> = [
-                .status, .memberList, .consoleFigures, .leaseGrant, .leaseRevoke, .leaseKeepAlive, .leaseTimeToLive,
-                .leaseLeases, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign, .consoleViewer, .dryRun,
-                .history, .usage, .whoAmI,
+                .status, .memberList, .leaseGrant, .leaseRevoke, .leaseKeepAlive, .leaseTimeToLive, .leaseLeases, .lock,
+                .unlock, .campaign, .proclaim, .leader, .observe, .resign, .dryRun,
             ]
             #expect(try allowed("guest") == expected)
         }
     }
 
-    @Test func onlyLoginsAndProbesNeedNoUser() throws {
+    @Test func onlyLoginsAndProbesNeedNoUser() {
         #expect(
-            methods { !$0.needsUser } == [
-                .authStatus, .authenticate, .healthCheck, .healthWatch, .emergencyDiagnose,
-            ])
-        try withUsers(flags: consoleOn) { served, _, _ in
-            let nobody = RPCStatus(.invalidArgument, "etcdserver: user name is empty")
-            for method in MoonraftAPI.Method.allCases where method.needsUser && method != .watch {
-                let message: [UInt8] =
-                    switch method {
-                    case .txn: Encoded.txn(reading: "open")
-                    case .leaseKeepAlive: Encoded.id(1)
-                    default: Encoded.name("open")
-                    }
-                #expect(try served.outcome(method, message) == nobody, "\(method)")
-            }
-            let watch: Etcdserverpb_WatchResponse = try served.open(.watch, Encoded.watch("open")).take()
-            #expect(watch.canceled && watch.cancelReason == nobody.description)
-        }
+            methods { !$0.needsUser } == [.authStatus, .authenticate, .healthCheck, .healthWatch])
     }
 
     @Test func withoutALeaderOnlyWhatNeedsNoneIsEvaluatedByTheKnownPermissions() {
@@ -96,10 +60,7 @@ func withUsers(
             methods { method in (method == .txn ? txn : range).withUnsafeBytes(method.isServedWithoutLeader) }
         }
         let always: Set<MoonraftAPI.Method> = [
-            .status, .alarm, .memberList, .defragment, .snapshot, .hash, .hashKV, .consoleFigures, .consoleActivity,
-            .pluginStatus, .pluginReload, .consoleViewer, .usage, .auditSearch, .memberPlugins, .diagnose,
-            .listHoldings, .endHolding, .sinkStatus, .sinkTest, .sinkDeadLetters, .sinkReplay, .settingsShow, .whoAmI,
-            .migrationReport,
+            .status, .alarm, .memberList, .defragment, .snapshot, .hash, .hashKV, .pluginStatus, .pluginReload,
         ]
         #expect(served(Encoded.range("k"), Encoded.txn(reading: "k")) == always)
         #expect(served(Encoded.range("k"), Encoded.txn(putting: ["k"])) == always)
@@ -112,7 +73,7 @@ func withUsers(
     @Test func onlyWritesAreCheckedAgainAtApply() {
         func commands(_ message: [UInt8]) -> [MoonraftAPI.Method: Command.Kind] {
             message.withUnsafeBytes { message in
-                MoonraftAPI.Method.allCases.reduce(into: [:]) { $0[$1] = $1.command(message) }
+                MoonraftAPI.Method.builtIn.reduce(into: [:]) { $0[$1] = $1.command(message) }
             }
         }
         var expected: [MoonraftAPI.Method: Command.Kind] = [
@@ -121,7 +82,7 @@ func withUsers(
             .authDisable: .authDisable, .userAdd: .userAdd, .userDelete: .userDelete,
             .userChangePassword: .userChangePassword, .userGrantRole: .userGrantRole, .userRevokeRole: .userRevokeRole,
             .roleAdd: .roleAdd, .roleDelete: .roleDelete, .roleGrantPermission: .roleGrantPermission,
-            .roleRevokePermission: .roleRevokePermission, .importData: .importData,
+            .roleRevokePermission: .roleRevokePermission,
         ]
         #expect(commands(Encoded.txn(reading: "k")) == expected)
         expected[.txn] = .txn

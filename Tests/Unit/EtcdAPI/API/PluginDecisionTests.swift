@@ -6,6 +6,7 @@ import MoonraftWire
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 
 @Suite struct PluginDecisionTests {
     private let mover = (

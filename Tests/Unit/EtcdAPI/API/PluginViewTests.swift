@@ -5,6 +5,7 @@ import MoonraftWire
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 @testable import MoonraftPluginRuntime
 @testable import MoonraftStateMachine
 
@@ -24,10 +25,9 @@ import Testing
 
     @Test func everyCallHasItsOwnNameOrIsNotSeen() {
         let others: [MoonraftAPI.Method: String] = [
-            .rangeStream: "range", .consoleFigures: "status", .consoleActivity: "status", .consoleViewer: "status",
-            .call: "call",
+            .rangeStream: "range", .call: "call",
         ]
-        for method in MoonraftAPI.Method.allCases {
+        for method in MoonraftAPI.Method.builtIn {
             let isSeen = method.service.hasPrefix("etcdserverpb.") && method != .downgrade
             let name = method.pluginKind.map { "\($0.name)".filter { $0 != "_" } }
             #expect(name == others[method] ?? (isSeen ? method.name.lowercased() : nil), "\(method)")
@@ -102,7 +102,6 @@ import Testing
             (.roleGrantPermission, Encoded.permission("reader", .read, "a/", to: "a0"), "reader read a/ a0"),
             (.roleRevokePermission, Encoded.names("reader", "a/") + [0x1A, 1, 0x62], "reader a/ b"),
             (.userDelete, Encoded.name("decoy") + Encoded.name("ann"), "ann"), (.status, [], ""),
-            (.consoleFigures, [], "console figures"), (.consoleActivity, [], "console activity"),
         ]
         for method in [MoonraftAPI.Method.memberRemove, .memberPromote, .moveLeader] {
             names.append((method, Encoded.id(-2), "fffffffffffffffe"))

@@ -6,6 +6,7 @@ import MoonraftWire
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 
 /// Writes every value in capitals.
 private let shouter = """

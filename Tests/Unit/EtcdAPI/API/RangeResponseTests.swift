@@ -9,6 +9,7 @@ import MoonraftWire
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 
 @Suite struct RangeResponseTests {
     private func keys(_ count: Int) -> [String] { (0..<count).map { "k\(100 + $0)" } }

@@ -10,6 +10,7 @@ import MoonraftWire
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 @testable import MoonraftPluginHost
 
 private let auditor = """

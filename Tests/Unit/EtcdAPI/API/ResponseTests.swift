@@ -13,6 +13,7 @@ import SwiftProtobuf
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 
 private func bytes(_ message: some SwiftProtobuf.Message) -> [UInt8] { (try? message.serializedBytes()) ?? [] }
 

@@ -1,4 +1,4 @@
-// A member runs procedures, timers and jobs, dry runs and scans, and takes the ends of keys through its scripts.
+// A member runs procedures, timers and jobs and dry runs, and takes the ends of keys through its scripts.
 
 import Foundation
 import MoonraftAdminWire
@@ -8,6 +8,7 @@ import MoonraftWire
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 
 @Suite struct ScriptServiceTests {
     private static let script = """
@@ -118,22 +119,6 @@ import Testing
             #expect(timers["test/count"]?.job?.findings.map(\.text) == ["1", "2", "3"])
             run.name = "test/none"
             #expect(served.call(.pluginRunJob, run.encoded).message.hasSuffix("there are test/count"))
-        }
-    }
-
-    @Test func aScanFindsStoredValuesThatAPluginInAnyModeWouldReject() throws {
-        try withScripts { served in
-            try served.rebind("mode = \"audit\"")
-            for (key, value) in ["a": "good", "b": "bad", "c": "good"] { #expect(served.write(key, value) == .ok) }
-            var request = Moonraftpb_ScanRequest()
-            request.rangeEnd = Data([0])
-            var findings: [String] = []
-            repeat {
-                let page = try Moonraftpb_ScanResponse(serializedBytes: try served.response(.scan, request.encoded))
-                findings += page.findings.map { String(decoding: $0.key, as: UTF8.self) + ": " + $0.text }
-                request.key = page.next
-            } while !request.key.isEmpty
-            #expect(findings == ["b: a bad value"])
         }
     }
 }

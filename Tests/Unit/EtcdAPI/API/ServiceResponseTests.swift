@@ -8,6 +8,7 @@ import MoonraftWire
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 
 @Suite struct ServiceResponseTests {
     @Test func aLeaseLastsAtLeastTheShortestTTL() throws {
@@ -234,22 +235,18 @@ import Testing
         }
     }
 
-    @Test func withoutUsersOnlyThisMachineManagesPluginsAndSeesTheActivity() throws {
-        try withStillNode(flags: consoleOn) { still in
+    @Test func withoutUsersOnlyThisMachineManagesPlugins() throws {
+        try withStillNode { still throws in
             still.lead()
             let methods: [MoonraftAPI.Method] = [
                 .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece, .pluginStatus,
-                .pluginReload, .consoleActivity,
+                .pluginReload,
             ]
             for method in methods {
                 #expect(
                     try InProcessCall(still, method, from: "10.0.0.7").end()?.code == .permissionDenied, "\(method)")
             }
             #expect(try InProcessCall(still, .pluginList).end() == .ok)
-            still.modules.host.start()
-            let statistics = try InProcessCall(still, .consoleFigures, from: "10.0.0.7")
-            #expect(try statistics.take(Moonraftpb_MemberStatistics.self).leader == still.node.memberID.rawValue)
-            try statistics.cancel()
         }
     }
 }

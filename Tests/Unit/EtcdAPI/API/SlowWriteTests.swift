@@ -7,6 +7,7 @@ import MoonraftWire
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 @testable import MoonraftReplica
 
 @Suite struct SlowWriteTests {

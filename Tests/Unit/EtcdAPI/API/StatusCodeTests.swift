@@ -3,12 +3,12 @@
 import MoonraftBase
 import MoonraftBlockingClient
 import MoonraftMVCC
-import MoonraftMigration
 import MoonraftReplica
 import MoonraftStateMachine
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 
 @Suite struct StatusCodeTests {
     @Test func everyErrorOfTheStateMachineHasItsCode() {
@@ -25,8 +25,7 @@ import Testing
                 .leaseExists, .memberExists, .peerURLExists, .notLearner, .rootUserMissing, .rootRoleMissing,
                 .userExists, .userNotFound, .roleExists, .roleNotFound, .roleNotGranted, .permissionNotGranted,
                 .authNotEnabled, .preconditionNotMet, .notImporting, .notEmpty, .importGap, .importTakenOver,
-                .importOver, .pluginPackageMissing, .pluginSetOutdated, .pluginActivationUnderWay,
-                .recordOutdated,
+                .importOver, .pluginPackageMissing, .pluginSetOutdated, .pluginActivationUnderWay, .recordOutdated,
                 .leaseIsShared,
             ],
             .aborted: [.conflict, .timerStepTaken],
@@ -79,10 +78,8 @@ import Testing
     @Test func aMessageThatCannotBeDecodedIsAnInternalErrorAsInGRPC() throws {
         try withStillNode { still throws in
             still.lead()
-            let others: [MoonraftAPI.Method] = [
-                .snapshot, .downgrade, .consoleFigures, .consoleActivity, .consoleViewer, .importData,
-            ]
-            for method in MoonraftAPI.Method.allCases where !others.contains(method) {
+            let others: [MoonraftAPI.Method] = [.snapshot, .downgrade]
+            for method in MoonraftAPI.Method.builtIn where !others.contains(method) {
                 #expect(try still.outcome(method, [0xFF]).code == .internal, "\(method)")
             }
         }

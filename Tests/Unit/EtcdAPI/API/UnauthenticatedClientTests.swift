@@ -10,6 +10,7 @@ import MoonraftWire
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 
 @Suite struct UnauthenticatedClientTests {
     private let nobody = RPCStatus(ApplyError.userNameEmpty)

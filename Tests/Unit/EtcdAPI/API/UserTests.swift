@@ -9,6 +9,7 @@ import MoonraftWire
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 
 /// A hash covers 72 bytes at most and ends at a zero. The rest of such a password would protect nothing.
 @Test func aPasswordMustFitIntoItsHash() throws {

@@ -6,6 +6,7 @@ import MoonraftWire
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 
 @Suite struct WatchHubTests {
     private func open(_ served: ServedNode, from revision: Int64) throws -> BlockingStream {

@@ -7,6 +7,7 @@ import MoonraftWire
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 
 private func watch(
     _ stream: BlockingStream, _ key: String, id: Int64 = 0,

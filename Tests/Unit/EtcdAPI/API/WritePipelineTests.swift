@@ -8,6 +8,7 @@ import NIOCore
 import Testing
 
 @testable import MoonraftAPI
+@testable import MoonraftAPIFixture
 @testable import MoonraftRPC
 
 @Suite struct WritePipelineTests {

@@ -4,6 +4,7 @@
 
 import Testing
 
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
 @testable import MoonraftPluginTools
 

@@ -5,6 +5,7 @@ import MoonraftBase
 import Testing
 
 @testable import MoonraftLogging
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
 
 @Suite struct ChainTests {

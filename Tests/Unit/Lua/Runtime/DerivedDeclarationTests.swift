@@ -1,6 +1,7 @@
 import MoonraftPluginTools
 import Testing
 
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
 
 /// What manifests say about derived keys, and the order of hooks that follows from them.

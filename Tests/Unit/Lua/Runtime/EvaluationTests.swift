@@ -2,6 +2,7 @@
 
 import Testing
 
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
 
 @Suite struct EvaluationTests {

@@ -6,6 +6,7 @@ import Foundation
 import MoonraftBase
 import Testing
 
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
 @testable import MoonraftPluginSinks
 

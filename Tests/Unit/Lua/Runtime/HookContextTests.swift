@@ -5,6 +5,7 @@ import MoonraftMVCC
 import MoonraftRPC
 import Testing
 
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
 @testable import MoonraftPluginSinks
 

@@ -5,6 +5,7 @@ import CMoonraftLua
 import MoonraftPluginTools
 import Testing
 
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
 
 @Suite struct HookTableTests {

@@ -4,9 +4,9 @@
 import MoonraftRPC
 import Testing
 
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
 @testable import MoonraftPluginTools
-@testable import MoonraftRemoteSinks
 
 @Suite struct HostMetricTests {
     private let fixture: PluginFixture
@@ -17,7 +17,7 @@ import Testing
 
     /// The series that are not 0, as `name label… value`, without those that depend on the machine.
     private func series(_ set: PluginSet) -> [String] {
-        (set.hostMetricFamilies() + set.sinkMetricFamilies()).flatMap { family -> [String] in
+        set.hostMetricFamilies().flatMap { family -> [String] in
             let name = String(family.name.dropFirst("moonraft_plugin_".count))
             if ["duration_seconds", "vm_bytes", "info"].contains(name) { return [] }
             return family.samples.filter { $0.value != 0 }.map { sample in
@@ -90,25 +90,6 @@ import Testing
         let labels = set.hostMetricFamilies().flatMap(\.samples).map { $0.labels.map { "\($0.name)=\($0.value)" } }
         #expect(labels == [["plugin=q", "name=p", "version=1.0.0", "digest=\(digest)", "mode=off"]])
         #expect(set.metricFamilies().isEmpty)
-    }
-
-    @Test func sinksToOtherSystemsShowHowFarTheyAre() throws {
-        let (hooks, sinks) = try fixture.events("sink.open{ url = 'http://h' }", ["on_event": "function() end"])
-        #expect(series(hooks.set) == ["sink_up out 1"])
-        sinks.delivery.update { state in
-            state.accepted = 100
-            state.settled = 30
-            state.deadLetters = 4
-            state.requests = 9
-            state.failures = 2
-            state.waitingBytes = 555
-            state.problem = "away"
-        }
-        #expect(
-            series(hooks.set) == [
-                "sink_delivered_total out 26", "sink_dead_letters_total out 4", "sink_requests_total out 9",
-                "sink_failures_total out 2", "sink_waiting_lines out 70", "sink_waiting_bytes out 555",
-            ])
     }
 
     @Test(arguments: ["authn", "authz", "admit_validate"], ["enforce", "warn", "audit"])

@@ -3,6 +3,7 @@
 
 import Testing
 
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
 @testable import MoonraftPluginTools
 

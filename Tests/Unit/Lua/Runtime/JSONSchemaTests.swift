@@ -1,5 +1,6 @@
 import Testing
 
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
 
 /// `json.schema`. The scripts run as hooks.

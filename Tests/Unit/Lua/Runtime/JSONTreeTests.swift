@@ -1,5 +1,6 @@
 import Testing
 
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
 
 /// The parser of JSON, and the trees that the plugins of a thread share. The scripts run as hooks.

@@ -1,5 +1,6 @@
 import Testing
 
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
 
 /// `json.decode` builds only what a script reads. `json.get` builds everything, so it shows the right results.

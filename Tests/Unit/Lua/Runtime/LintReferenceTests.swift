@@ -4,12 +4,13 @@
 import Foundation
 import Testing
 
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
+@testable import MoonraftTestBasics
 
 @Suite struct LintReferenceTests {
     private static func page(_ name: String) throws -> String {
-        let url = URL(filePath: #filePath).resolvingSymlinksInPath().appending(path: "../../../../../docs/\(name).md")
-        return try String(contentsOf: url.standardized, encoding: .utf8)
+        try Repository.text(of: "docs/\(name).md")
     }
 
     private static func section(_ title: String, of name: String) throws -> Substring {

@@ -2,11 +2,12 @@
 // has none. Method: one error at a time, and all bundled plugins.
 
 import Foundation
-import MoonraftModuleFixture
 import Testing
 
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
 @testable import MoonraftPluginTools
+@testable import MoonraftTestBasics
 
 @Suite struct LintTests {
     private static let manifest = """
@@ -110,7 +111,7 @@ import Testing
     /// The types for editors list the fields of a condition, too.
     @Test func allFieldsOfConditionsAreKnown() throws {
         let line = try #require(
-            LuaTypes.generate(testedExtensions).split(separator: "\n").first { $0.contains("moonraft.condition {") })
+            LuaTypes.generate(PluginExtensions()).split(separator: "\n").first { $0.contains("moonraft.condition {") })
         let fields = line.split(separator: "{")[1].split(separator: ",").map {
             String($0.prefix { $0 != ":" }).trimmingCharacters(in: .whitespaces)
         }
@@ -189,8 +190,7 @@ import Testing
     }
 
     @Test func bundledPluginsHaveNone() throws {
-        let directory =
-            URL(fileURLWithPath: #filePath).appending(path: "../../../../..").standardized.path + "/plugins"
+        let directory = Repository.path("plugins")
         for name in try FileManager.default.contentsOfDirectory(atPath: directory)
         where !["types", "packs"].contains(name) {
             let package = try PluginPackage(directory: "\(directory)/\(name)")

@@ -4,6 +4,7 @@
 import Foundation
 import Testing
 
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
 
 @Suite struct LoadingTests {

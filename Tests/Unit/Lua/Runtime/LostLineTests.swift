@@ -5,6 +5,7 @@ import Foundation
 import MoonraftText
 import Testing
 
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
 
 @Suite struct LostLineTests {

@@ -3,6 +3,8 @@
 
 import Testing
 
+@testable import MoonraftPluginFixture
+
 @Suite struct LuaComparisonTests {
     private let comparison = LuaComparison()
 

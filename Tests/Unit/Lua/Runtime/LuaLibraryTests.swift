@@ -4,6 +4,8 @@
 
 import Testing
 
+@testable import MoonraftPluginFixture
+
 @Suite struct LuaLibraryTests {
     private static let script = #"""
         local state, log

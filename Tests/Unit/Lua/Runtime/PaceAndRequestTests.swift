@@ -7,6 +7,7 @@ import MoonraftRPC
 import Testing
 
 @testable import MoonraftLogging
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
 
 @Suite struct PaceAndRequestTests {

@@ -6,6 +6,7 @@ import MoonraftCryptography
 import MoonraftText
 import Testing
 
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
 @testable import MoonraftPluginTools
 

@@ -4,6 +4,7 @@
 import MoonraftPluginTools
 import Testing
 
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
 
 @Suite struct PrintTests {

@@ -5,6 +5,7 @@ import MoonraftBase
 import Synchronization
 import Testing
 
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
 
 @Suite struct RateTests {

@@ -5,6 +5,7 @@
 import MoonraftRPC
 import Testing
 
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
 
 @Suite struct ReadIndexTests {

@@ -1,5 +1,6 @@
 import Testing
 
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
 
 /// A field of an audit record is named in three places. These tests say which one is missing.

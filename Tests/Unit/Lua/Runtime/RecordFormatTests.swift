@@ -5,6 +5,7 @@ import MoonraftCryptography
 import MoonraftText
 import Testing
 
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
 @testable import MoonraftPluginTools
 

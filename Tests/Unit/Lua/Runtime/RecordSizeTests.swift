@@ -6,6 +6,7 @@ import MoonraftText
 import Testing
 
 @testable import MoonraftAuditSearch
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
 @testable import MoonraftPluginTools
 
@@ -98,43 +99,6 @@ import Testing
             $0.isOfUnauthenticatedClient = true
         }
         #expect(try lines([entry], "level = 'full'").allSatisfy { $0.utf8.count <= 2048 })
-    }
-
-    @Test(arguments: [("", 8000), (", max_message = 2048", 2048)])
-    func aRecordFitsIntoASyslogMessage(option: String, limit: Int) throws {
-        let found = try lines([10, 3000].map(oversized), to: "syslog = 'udp://h'" + option, "level = 'full'")
-        #expect(found.allSatisfy { $0.utf8.count <= limit })
-        #expect(try found.map { try json($0)["code"]?.number } == [7, 7])
-    }
-
-    @Test func anyOtherLongSyslogLineBecomesItsPrefixSizeAndHash() throws {
-        let (hooks, sinks) = try fixture.events(
-            "out = sink.open{ syslog = 'udp://h' }", ["on_event": #"function() out:write(('"'):rep(9000)) end"#])
-        #expect(hooks.deliver([.change("put", [1])], to: 0).isTaken)
-        let line = try #require(sinks.lines.lines.first)
-        let substitute = try json(line)
-        #expect((7900...8000).contains(line.utf8.count) && substitute["prefix"]?.string?.hasPrefix("\"\"") == true)
-        #expect(substitute["size"]?.number == 9000 && substitute["hash"]?.string == hash(long("\"", 9000)))
-    }
-
-    @Test func aChangeTooLargeForSyslogLosesOnlyItsValue() throws {
-        let (hooks, sinks) = try fixture.events(
-            "sink.open{ syslog = 'udp://h' }:changes{}", ["on_event": "hook.changes"])
-        #expect(hooks.deliver([.change("put", Array("/k".utf8), Array(long("v", 9000).utf8))], to: 0).isTaken)
-        let change = try json(try #require(sinks.lines.lines.first))
-        #expect(change["key"]?.string == "/k" && change["value"] == nil && change["truncated"] != nil)
-    }
-
-    @Test func numbersOfForwardedRecordsContinueAfterARestartAndShowALoss() throws {
-        fixture.environment.keepsState = true
-        let start = "sink.open{ url = 'http://h' }:records{}"
-        let (hooks, sinks) = try fixture.events(start, ["audit": "hook.records"])
-        _ = hooks.audit([.of(put("/a"))])
-        sinks.lines.failure = "no room"
-        _ = hooks.audit([.of(put("/lost"))])
-        hooks.shutdown()
-        let later = try lines([.of(put("/b"))], to: "url = 'http://h'", "")
-        #expect(try (sinks.lines.lines + later).map { try json($0)["data"]?["seq"]?.number } == [1, 3])
     }
 }
 

@@ -4,6 +4,7 @@
 import MoonraftText
 import Testing
 
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
 @testable import MoonraftPluginSinks
 

@@ -1,5 +1,6 @@
 import Testing
 
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
 
 @Suite struct RequestFieldTests {

@@ -4,6 +4,7 @@
 import MoonraftRPC
 import Testing
 
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
 
 @Suite struct ShadowTests {

@@ -5,6 +5,7 @@ import Foundation
 import MoonraftRPC
 import Testing
 
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
 
 @Suite struct ShadowVersionTests {

@@ -7,6 +7,7 @@
 import MoonraftStateMachine
 import Testing
 
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
 
 @Suite struct TrackedReadTests {

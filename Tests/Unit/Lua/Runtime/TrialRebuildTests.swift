@@ -1,6 +1,7 @@
 import MoonraftBase
 import Testing
 
+@testable import MoonraftPluginFixture
 @testable import MoonraftPluginRuntime
 
 struct TrialRebuildTests {

@@ -11,6 +11,7 @@ import Testing
 
 @testable import MoonraftArchive
 @testable import MoonraftSnapshots
+@testable import MoonraftTestBasics
 
 /// A real node with an archive in memory. The test takes the place of the archive's two threads, and moves their clock.
 final class ArchivingMember {
@@ -260,14 +261,5 @@ final class ArchivingMember {
     private func running() throws -> Parts {
         guard let parts else { throw ArchiveError("the member has stopped") }
         return parts
-    }
-}
-
-/// Waits for work of another thread. The limit only ends a test that fails.
-func waitFor(sourceLocation: SourceLocation = #_sourceLocation, _ isDone: () throws -> Bool) throws {
-    let deadline = Instant.now + .seconds(60)
-    while try !isDone() {
-        try #require(Instant.now < deadline, "it never happened", sourceLocation: sourceLocation)
-        usleep(200)
     }
 }

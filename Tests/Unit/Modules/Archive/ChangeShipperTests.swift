@@ -3,6 +3,7 @@ import Testing
 
 @testable import MoonraftArchive
 @testable import MoonraftCryptography
+@testable import MoonraftTestBasics
 
 /// How `ChangeShipper` and `BaseBackups` keep the archive of one timeline in order.
 struct ChangeShipperTests {

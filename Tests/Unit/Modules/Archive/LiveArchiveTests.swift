@@ -1,6 +1,7 @@
 import Testing
 
 @testable import MoonraftArchive
+@testable import MoonraftTestBasics
 
 /// `ArchiveReader` beside a member that merges and deletes objects.
 struct LiveArchiveTests {

@@ -3,6 +3,7 @@ import Testing
 
 @testable import MoonraftArchive
 @testable import MoonraftCryptography
+@testable import MoonraftTestBasics
 
 /// What has expired is deleted, and only after a newer base backup has been read back.
 struct RetentionTests {

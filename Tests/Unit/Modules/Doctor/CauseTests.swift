@@ -71,7 +71,7 @@ import Testing
         #expect(all.merged.map(\.members) == [["m1", "m2"], ["m3"]])
     }
 
-    @Test mutating func aProviderThatIsDownIsNotBlamedOnItsPlugin() {
+    @Test(.needs(check: "provider-fails")) mutating func aProviderThatIsDownIsNotBlamedOnItsPlugin() {
         patient.run(seconds: 10) {
             $0.pluginErrors["ask", default: 0] += 10
             let labels = ["plugin": "ask", "provider": "tickets", "result": "timeout"]

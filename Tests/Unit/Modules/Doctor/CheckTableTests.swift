@@ -1,42 +1,30 @@
 import Foundation
-import MoonraftArchive
-import MoonraftMigration
 import MoonraftModuleKit
-import MoonraftProviders
-import MoonraftRemoteSinks
-import MoonraftTracing
+import MoonraftServer
 import Testing
 
 @testable import MoonraftDoctor
+@testable import MoonraftTestBasics
 
-/// The modules that offer checks. Within an area, their alerts appear in this order.
-let modulesWithChecks: [any Module.Type] = [
-    ArchiveModule.self, MigrationModule.self, RemoteSinksModule.self, ProvidersModule.self, TracingModule.self,
-]
-let testedTable = CheckTable(adding: modulesWithChecks.flatMap { $0.checks })
+let testedTable = CheckTable(adding: allModules.flatMap { $0.checks })
+
+extension Trait where Self == ConditionTrait {
+    /// For a test of how doctor treats a check that another module offers.
+    static func needs(check name: String) -> Self {
+        .enabled(if: testedTable.topics.flatMap(\.checks).contains { $0.name == name })
+    }
+}
 
 /// The alerts and the runbook come from the table of checks. With UPDATE_REFERENCE=1 in the environment, a test writes the
 /// alerts (`make docs`).
 @Suite struct CheckTableTests {
     private let table = testedTable
-    private let root = URL(filePath: #filePath).resolvingSymlinksInPath().appending(path: "../../../../..").standardized
-
-    private func text(_ path: String) throws -> String {
-        try String(contentsOf: root.appending(path: path), encoding: .utf8)
-    }
-
-    private func expect(_ path: String, is generated: String) throws {
-        guard ProcessInfo.processInfo.environment["UPDATE_REFERENCE"] == nil else {
-            return try generated.write(to: root.appending(path: path), atomically: true, encoding: .utf8)
-        }
-        #expect(try text(path) == generated, "run make docs, which writes \(path)")
-    }
 
     @Test func everyCheckHasItsOwnNameAnAlertAndASectionInTheRunbook() throws {
         let checks = table.topics.flatMap(\.checks)
         #expect(Set(checks.map(\.name)).count == checks.count)
         #expect(checks.filter(\.alerts.isEmpty).map(\.name) == ["client-url-fails"], "only a client can see that")
-        let headings = try text(CheckTable.runbook).split(separator: "\n").filter { $0.hasPrefix("## ") }
+        let headings = try Repository.text(of: CheckTable.runbook).split(separator: "\n").filter { $0.hasPrefix("## ") }
         #expect(Set(headings.map { String($0.dropFirst(3)) }) == Set(table.topics.map(\.title)))
     }
 
@@ -66,7 +54,7 @@ let testedTable = CheckTable(adding: modulesWithChecks.flatMap { $0.checks })
             rules += topics.flatMap { topic in topic.checks.flatMap(\.alerts).map { Self.rule($0, topic) } }.joined(
                 separator: "\n")
         }
-        try expect("deploy/prometheus/alerts.yml", is: rules)
+        try Repository.expect("deploy/prometheus/alerts.yml", is: rules)
     }
 
     private static func rule(_ alert: Alert, _ topic: Topic) -> String {
@@ -85,7 +73,7 @@ let testedTable = CheckTable(adding: modulesWithChecks.flatMap { $0.checks })
 
     /// scripts/runbook_page.py reads the checks from the source text, so it could overlook one.
     @Test func eachSectionOfTheRunbookNamesItsChecksAlertsAndSigns() throws {
-        let sections: [Substring] = try text(CheckTable.runbook).split(separator: "\n## ")
+        let sections: [Substring] = try Repository.text(of: CheckTable.runbook).split(separator: "\n## ")
         for topic in table.topics {
             let section: Substring = sections.first { $0.hasPrefix(topic.title + "\n") } ?? ""
             let checks: [String] = topic.checks.map { "`\($0.name)`" }

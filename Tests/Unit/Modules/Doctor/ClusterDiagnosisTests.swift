@@ -4,7 +4,6 @@ import MoonraftMetrics
 import MoonraftModuleKit
 import Testing
 
-@testable import MoonraftArchive
 @testable import MoonraftDoctor
 
 @Suite struct ClusterDiagnosisTests {
@@ -80,17 +79,17 @@ import Testing
             ])
     }
 
-    @Test func theNewestBackupOfAnyMemberCounts() {
+    @Test(.needs(check: "backups-fail")) func theNewestBackupOfAnyMemberCounts() {
         var all = reports()
         let now = Double(all[0].member.figures.time)
         for index in all.indices {
-            all[index].member.gauges = [Metric.maxBackupAge.name: 62, Metric.restorableTime.name: now - 7200]
+            all[index].member.gauges = [maxBackupAge: 62, restorableTime: now - 7200]
         }
         #expect(
             Moonraftpb_DiagnoseResponse(reports: all, table: testedTable).findings.map(\.text) == [
                 "The newest restorable point is 2 h old."
             ])
-        all[1].member.gauges[Metric.restorableTime.name] = now - 1
+        all[1].member.gauges[restorableTime] = now - 1
         #expect(Moonraftpb_DiagnoseResponse(reports: all, table: testedTable).findings.isEmpty)
     }
 
@@ -108,14 +107,16 @@ import Testing
     @Test func extremeNumbersOfAnotherMemberDoNotTrap() {
         var all = reports()
         all[0].member.figures.time = .max
-        all[0].member.gauges = [Metric.maxBackupAge.name: -.infinity, Metric.restorableTime.name: 1e300]
+        all[0].member.gauges = [maxBackupAge: -.infinity, restorableTime: 1e300]
         all[0].observations.marks = [.with { $0.time = .min }, .with { $0.time = .max }]
         all[0].observations.now.rows = [.with { $0.requestsPerSecond = .nan }]
         all[0].findings = [.with { $0.severity = .UNRECOGNIZED(Int(Int32.min)) }]
         #expect(Moonraftpb_DiagnoseResponse(reports: all, table: testedTable).members.count == 3)
     }
 
-    @Test(arguments: [true, false]) func aMemberWithoutALeaderDoesNotBlameItsArchive(hasLeader: Bool) {
+    @Test(.needs(check: "backups-fail"), arguments: [true, false]) func aMemberWithoutALeaderDoesNotBlameItsArchive(
+        hasLeader: Bool
+    ) {
         let all = reports { $0.gauges = ["etcd_server_has_leader": hasLeader ? 1 : 0, "moonraft_backup_failing": 1] }
         let checks = Moonraftpb_DiagnoseResponse(reports: all, table: testedTable).findings.map(\.check)
         #expect(checks == [hasLeader ? "backups-fail" : "no-leader"])

@@ -2,7 +2,6 @@ import MoonraftAdminWire
 import MoonraftMetrics
 import Testing
 
-@testable import MoonraftArchive
 @testable import MoonraftDoctor
 
 @Suite struct DifferencesTests {
@@ -36,9 +35,9 @@ import Testing
         #expect(trio.texts == expected.map { "The clock of m3 is \($0)." })
     }
 
-    @Test mutating func aWrongClockDoesNotMakeTheBackupsOld() {
+    @Test(.needs(check: "backups-fail")) mutating func aWrongClockDoesNotMakeTheBackupsOld() {
         for member in 1...3 { trio[member].figures.time = member == 3 ? 9000 : 1000 }
-        trio[1].gauges = [Metric.maxBackupAge.name: 62, Metric.restorableTime.name: 999]
+        trio[1].gauges = [maxBackupAge: 62, restorableTime: 999]
         #expect(trio.checks == [])
     }
 }

@@ -4,7 +4,6 @@ import MoonraftMetrics
 import MoonraftReplica
 import Testing
 
-@testable import MoonraftArchive
 @testable import MoonraftDoctor
 
 @Suite struct EventTests {
@@ -98,13 +97,13 @@ import Testing
         #expect(patient.failing == ["no-leader"])
     }
 
-    @Test mutating func missingCompactionAndBackupsAreNotes() {
+    @Test(.needs(check: "backups-fail")) mutating func missingCompactionAndBackupsAreNotes() {
         patient.sample.facts.compactsAutomatically = false
         patient.run(seconds: 2)
         #expect(
             Moonraftpb_DiagnoseResponse(reports: ["m1", "m2"].map(patient.report), table: testedTable).notes.count == 2)
         patient.gauges["etcd_debugging_mvcc_compact_revision"] = 7
-        patient.gauges[Metric.backupInterval.name] = 3600
+        patient.gauges["moonraft_backup_interval_seconds"] = 3600
         patient.run(seconds: 2)
         #expect(Moonraftpb_DiagnoseResponse(reports: ["m1", "m2"].map(patient.report), table: testedTable).notes == [])
     }

@@ -5,6 +5,9 @@ import MoonraftMetrics
 @testable import MoonraftDoctor
 @testable import MoonraftRPC
 
+let maxBackupAge = "moonraft_backup_max_age_seconds"
+let restorableTime = "moonraft_backup_restorable_timestamp_seconds"
+
 /// A member whose metrics and load a test makes up.
 struct Patient {
     private(set) var record = MemberRecord(annotations: AnnotationLog(), table: testedTable)

@@ -1,11 +1,24 @@
-import MoonraftSettings
 import Testing
 
+@testable import MoonraftSettings
 @testable import MoonraftTracing
 
 @Suite struct TracingTests {
     private static let trace = "0af7651916cd43dd8448eb211c80319c"
     private static let export = "/opentelemetry.proto.collector.trace.v1.TraceService/Export"
+
+    @Test func everyFlagOfEtcdIsKnown() {
+        let table = SettingTable(adding: [TracingSection()])
+        let flags = """
+            distributed-tracing-address distributed-tracing-instance-id distributed-tracing-sampling-rate
+            distributed-tracing-service-name enable-distributed-tracing experimental-distributed-tracing-address
+            experimental-distributed-tracing-instance-id experimental-distributed-tracing-sampling-rate
+            experimental-distributed-tracing-service-name experimental-enable-distributed-tracing
+            """
+        for name in flags.split(whereSeparator: \.isWhitespace).map(String.init) {
+            #expect(table.byFlag[name] != nil && !EtcdFlags.isKnown(name), "--\(name)")
+        }
+    }
 
     private func context(_ header: String) -> TraceContext? { Array(header.utf8).withUnsafeBytes(TraceContext.init) }
 

@@ -2,7 +2,6 @@
 
 import Foundation
 import MoonraftDNS
-import MoonraftModuleFixture
 import MoonraftTOML
 import MoonraftText
 import Testing
@@ -27,7 +26,7 @@ import Testing
         do throws(ConfigurationError) {
             let own = ["--name=a", "--data-dir=\(directory)", "--initial-advertise-peer-urls=\(url)"]
             let loaded = try LoadedConfiguration(
-                flags: CommandLineFlags(own + arguments, table: .tested), environment: [:], names: names)
+                flags: CommandLineFlags(own + arguments, table: .core), environment: [:], names: names)
             return InitialMember.text(loaded.configuration.initialMembers)
         } catch {
             return "\(error)"

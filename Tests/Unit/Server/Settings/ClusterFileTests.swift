@@ -2,7 +2,7 @@
 // error in any table, with its position.
 
 import Foundation
-import MoonraftModuleFixture
+import MoonraftTOML
 import Testing
 
 @testable import MoonraftSettings
@@ -167,17 +167,13 @@ import Testing
         #expect(try LoadedConfiguration.all(flags: CommandLineFlags([]), environment: [:]).count == 1)
     }
 
-    @Test func theExampleOnDiskIsThreeMembersThatFit() throws {
-        let path = URL(filePath: #filePath).resolvingSymlinksInPath().appending(path: "../../../../..").standardized
-            .appending(path: "config/cluster.toml")
-        let text = try String(contentsOf: path, encoding: .utf8)
-        let all = try LoadedConfiguration.all(
-            flags: CommandLineFlags(["--config", "cluster.toml"], table: .tested), environment: [:]
-        ) { _ in text }
-        #expect(all.map(\.configuration.member.dataDirectory) == ["n1.moonraft", "n2.moonraft", "n3.moonraft"])
-        let clientURLs = Set(all.flatMap(\.configuration.clients.listen))
-        let peerURLs = all.flatMap(\.configuration.peers.listen)
-        #expect(clientURLs.union(peerURLs).count == 6)
-        #expect(Set(all.map(\.configuration.cluster.initial)).count == 1)
+    @Test(arguments: [
+        "a", "a=", "=h", "a=0.0.0.0", "a=10.0.0.256", "a=h:0", "a=h:65535", "a=http://h:1", "a=h/path", "a=h,b=i",
+        "a=fd00::1", "a=h a=i", "a=h b=h", "a=h:1 b=h:2",
+    ])
+    func initRejectsWrongMembers(arguments: String) {
+        #expect(throws: ConfigurationError.self) {
+            try ClusterPlan(members: arguments.split(separator: " ").map(String.init))
+        }
     }
 }

@@ -2,10 +2,10 @@
 // the flag asks for. Tests each flag of etcd 3.4 to 3.7 with the values that people give it.
 
 import Foundation
-import MoonraftModuleFixture
 import Testing
 
 @testable import MoonraftSettings
+@testable import MoonraftTestBasics
 
 @Suite struct EtcdFlagsTests {
     /// What a start line leads to: "silent", "noted", "warned" or "refused".
@@ -48,7 +48,7 @@ import Testing
                 "self-signed-cert-validity=1", "snapshot-count=0", "snapshot-count=100000", "socket-reuse-port=false",
                 "cipher-suites=TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", "experimental-peer-skip-client-san-verification",
                 "tls-max-version=", "tls-max-version=TLS1.3", "tls-min-version=TLS1.2", "unsafe-no-fsync=false",
-                "v2-deprecation=not-yet", "wal-dir=",
+                "v2-deprecation=not-yet",
             ]
         ),
         (
@@ -74,7 +74,7 @@ import Testing
                 "debug", "enable-log-rotation", "enable-v2",
                 "enable-v2=true", "experimental-enable-v2v3=/v2", "experimental-memory-mlock=true",
                 "feature-gates=SomethingNew=true", "log-package-levels=etcdserver=DEBUG",
-                "self-signed-cert-validity=0", "set-member-localaddr", "socket-reuse-port=true", "wal-dir=/wal",
+                "self-signed-cert-validity=0", "set-member-localaddr", "socket-reuse-port=true",
             ]
         ),
         (
@@ -105,11 +105,11 @@ import Testing
         }
     }
 
-    /// Every flag that `etcd --help` of 3.4 to 3.7 lists is known.
+    /// Every flag that `etcd --help` of 3.4 to 3.7 lists is known. The suites of the modules test the flags that those add.
     @Test func everyFlagOfEtcdIsKnown() {
         let own = ["config-file", "version"]
         for name in Self.flagsOfEtcd.split(whereSeparator: \.isWhitespace).map(String.init) {
-            let isSetting = SettingTable.tested.byFlag[name] != nil
+            let isSetting = SettingTable.core.byFlag[name] != nil
             #expect(isSetting || EtcdFlags.isKnown(name) || own.contains(name), "--\(name)")
             #expect(!isSetting || !EtcdFlags.isKnown(name), "--\(name) is a setting and has a rule")
         }
@@ -121,36 +121,30 @@ import Testing
         bootstrap-defrag-threshold-megabytes cert-file cipher-suites client-cert-allowed-hostname client-cert-auth
         client-cert-file client-crl-file client-key-file compact-hash-check-time compaction-batch-limit
         compaction-sleep-interval config-file corrupt-check-time cors data-dir debug discovery discovery-cacert
-        discovery-cert discovery-dial-timeout discovery-endpoints discovery-fallback
-        discovery-insecure-skip-tls-verify discovery-insecure-transport discovery-keepalive-time
-        discovery-keepalive-timeout discovery-key discovery-password discovery-proxy discovery-request-timeout
-        discovery-srv discovery-srv-name discovery-token discovery-user distributed-tracing-address
-        distributed-tracing-instance-id distributed-tracing-sampling-rate distributed-tracing-service-name
-        downgrade-check-time election-timeout enable-distributed-tracing enable-grpc-gateway enable-log-rotation
-        enable-pprof enable-v2 experimental-backend-bbolt-freelist-type
-        experimental-bootstrap-defrag-threshold-megabytes experimental-compact-hash-check-enabled
-        experimental-compact-hash-check-time experimental-compaction-batch-limit
-        experimental-compaction-sleep-interval experimental-corrupt-check-time
-        experimental-distributed-tracing-address experimental-distributed-tracing-instance-id
-        experimental-distributed-tracing-sampling-rate experimental-distributed-tracing-service-name
-        experimental-downgrade-check-time experimental-enable-distributed-tracing experimental-enable-lease-checkpoint
-        experimental-enable-lease-checkpoint-persist experimental-enable-v2v3 experimental-initial-corrupt-check
-        experimental-memory-mlock experimental-peer-skip-client-san-verification experimental-snapshot-catchup-entries
-        experimental-stop-grpc-service-on-defrag experimental-txn-mode-write-with-shared-buffer
-        experimental-warning-apply-duration experimental-warning-unary-request-duration
-        experimental-watch-progress-notify-interval feature-gates force-new-cluster grpc-keepalive-interval
-        grpc-keepalive-min-time grpc-keepalive-timeout heartbeat-interval host-whitelist initial-advertise-peer-urls
-        initial-cluster initial-cluster-state initial-cluster-token initial-election-tick-advance key-file
-        listen-client-http-urls listen-client-urls listen-metrics-urls listen-peer-urls log-format log-level
-        log-output log-outputs log-package-levels log-rotation-config-json logger max-concurrent-streams max-learners
-        max-request-bytes max-snapshots max-txn-ops max-wals memory-mlock metrics name next-cluster-version-compatible
-        peer-auto-tls peer-cert-allowed-cn peer-cert-allowed-hostname peer-cert-file peer-client-cert-auth
-        peer-client-cert-file peer-client-key-file peer-crl-file peer-key-file peer-skip-client-san-verification
-        peer-trusted-ca-file pre-vote proxy proxy-dial-timeout proxy-failure-wait proxy-read-timeout
-        proxy-refresh-interval proxy-write-timeout quota-backend-bytes raft-read-timeout raft-write-timeout
-        self-signed-cert-validity snapshot-catchup-entries snapshot-count socket-reuse-address socket-reuse-port
-        strict-reconfig-check tls-max-version tls-min-version trusted-ca-file unsafe-no-fsync v2-deprecation version
-        wal-dir warning-apply-duration warning-unary-request-duration watch-progress-notify-interval
+        discovery-cert discovery-dial-timeout discovery-endpoints discovery-fallback discovery-insecure-skip-tls-verify
+        discovery-insecure-transport discovery-keepalive-time discovery-keepalive-timeout discovery-key
+        discovery-password discovery-proxy discovery-request-timeout discovery-srv discovery-srv-name discovery-token
+        discovery-user downgrade-check-time election-timeout enable-grpc-gateway enable-log-rotation enable-pprof
+        enable-v2 experimental-backend-bbolt-freelist-type experimental-bootstrap-defrag-threshold-megabytes
+        experimental-compact-hash-check-enabled experimental-compact-hash-check-time experimental-compaction-batch-limit
+        experimental-compaction-sleep-interval experimental-corrupt-check-time experimental-downgrade-check-time
+        experimental-enable-lease-checkpoint experimental-enable-lease-checkpoint-persist experimental-enable-v2v3
+        experimental-initial-corrupt-check experimental-memory-mlock experimental-peer-skip-client-san-verification
+        experimental-snapshot-catchup-entries experimental-stop-grpc-service-on-defrag
+        experimental-txn-mode-write-with-shared-buffer experimental-warning-apply-duration
+        experimental-warning-unary-request-duration experimental-watch-progress-notify-interval feature-gates
+        force-new-cluster grpc-keepalive-interval grpc-keepalive-min-time grpc-keepalive-timeout heartbeat-interval
+        host-whitelist initial-advertise-peer-urls initial-cluster initial-cluster-state initial-cluster-token
+        initial-election-tick-advance key-file listen-client-http-urls listen-client-urls listen-metrics-urls
+        listen-peer-urls log-format log-level log-output log-outputs log-package-levels log-rotation-config-json logger
+        max-concurrent-streams max-learners max-request-bytes max-snapshots max-txn-ops max-wals memory-mlock metrics
+        name next-cluster-version-compatible peer-auto-tls peer-cert-allowed-cn peer-cert-allowed-hostname
+        peer-cert-file peer-client-cert-auth peer-client-cert-file peer-client-key-file peer-crl-file peer-key-file
+        peer-skip-client-san-verification peer-trusted-ca-file pre-vote proxy proxy-dial-timeout proxy-failure-wait
+        proxy-read-timeout proxy-refresh-interval proxy-write-timeout quota-backend-bytes raft-read-timeout
+        raft-write-timeout self-signed-cert-validity snapshot-catchup-entries snapshot-count socket-reuse-address
+        socket-reuse-port strict-reconfig-check tls-max-version tls-min-version trusted-ca-file unsafe-no-fsync
+        v2-deprecation version warning-apply-duration warning-unary-request-duration watch-progress-notify-interval
         """
 
     @Test func remarksNameTheFlagAndSayWhatToDo() throws {
@@ -204,7 +198,7 @@ import Testing
     private func loadEtcdFile(
         _ text: String, _ arguments: [String] = [], environment: [String: String] = [:]
     ) throws -> LoadedConfiguration {
-        let flags = try CommandLineFlags(["--config-file", "e.yml"] + arguments, table: .tested)
+        let flags = try CommandLineFlags(["--config-file", "e.yml"] + arguments, table: .core)
         return try LoadedConfiguration(flags: flags, environment: environment) { _ in text }
     }
 
@@ -219,7 +213,6 @@ import Testing
             # As k3s and etcd's sample write it.
             name: 'n1'   # quoted
             data-dir: /var/lib/etcd
-            wal-dir:
             heartbeat-interval: 500
             election-timeout: 5000
             listen-client-urls: http://[::1]:2379,http://10.0.0.1:2379
@@ -249,7 +242,7 @@ import Testing
         #expect(c.keepalive.minimumTime == .seconds(7) && c.automaticCompaction == .periodic(.seconds(3600)))
         #expect(c.log.outputs == ["stderr", "/tmp/x"])
         #expect(c.tls.cipherSuites == ["TLS_A", "TLS_B"])
-        #expect(loaded.notes == ["e.yml:25:1: logger: records are always structured"])
+        #expect(loaded.notes == ["e.yml:24:1: logger: records are always structured"])
         #expect(loaded.warnings.isEmpty)
     }
 
@@ -291,19 +284,8 @@ import Testing
 
     // MARK: - Documentation
 
-    /// With UPDATE_REFERENCE=1 in the environment the test first rewrites the table (`make docs`).
     @Test func committedTableIsTheGeneratedOne() throws {
-        let page = URL(filePath: #filePath).resolvingSymlinksInPath().appending(path: "../../../../..").standardized
-            .appending(path: "docs/generated/etcd-flags.md")
-        let committed = try String(contentsOf: page, encoding: .utf8)
-        let start = try #require(committed.firstRange(of: "<!-- begin flags -->\n"))
-        let end = try #require(committed.firstRange(of: "<!-- end flags -->"))
-        let table = String(committed[start.upperBound..<end.lowerBound])
-        if ProcessInfo.processInfo.environment["UPDATE_REFERENCE"] == "1" {
-            let text = committed[..<start.upperBound] + EtcdFlags.page + committed[end.lowerBound...]
-            try String(text).write(to: page, atomically: true, encoding: .utf8)
-        } else {
-            #expect(table == EtcdFlags.page, "run make docs")
-        }
+        try Repository.expect(
+            "docs/generated/etcd-flags.md", from: "<!-- begin flags -->", to: "<!-- end flags -->", is: EtcdFlags.page)
     }
 }

@@ -1,11 +1,9 @@
 // The file forgives habits: paths start at it, etcd's names get a suggestion, and a review names what is probably not meant.
 
 import Foundation
-import MoonraftModuleFixture
 import MoonraftTOML
 import Testing
 
-@testable import MoonraftArchive
 @testable import MoonraftSettings
 
 /// Tests cannot change the working directory, so each uses a folder with a unique name there, and the same beside its file.
@@ -29,7 +27,7 @@ import Testing
 
     private func read(_ text: String, by flag: String = "--config", _ more: [String] = []) throws -> LoadedConfiguration
     {
-        try LoadedConfiguration(flags: CommandLineFlags([flag, home + "/m"] + more, table: .tested), environment: [:]) {
+        try LoadedConfiguration(flags: CommandLineFlags([flag, home + "/m"] + more, table: .core), environment: [:]) {
             _ in text
         }
     }
@@ -42,7 +40,6 @@ import Testing
             peer-tls.trusted-ca-file = "ca.crt"
             auth.users-file = "users.toml"
             auth.token = "jwt,priv-key=token.key,sign-method=ES256"
-            backup.folder = "archive"
             log.outputs = ["stderr", "member.log", "/absolute.log"]
             """
         ).configuration
@@ -51,15 +48,13 @@ import Testing
         #expect(settings.peerTLS.authorities == home + "/ca.crt")
         #expect(settings.auth.usersFile == home + "/users.toml")
         #expect(settings.auth.token == "jwt,priv-key=\(home)/token.key,sign-method=ES256")
-        #expect(settings.backup.directory == home + "/archive")
         #expect(settings.log.outputs == ["stderr", home + "/member.log", "/absolute.log"])
     }
 
-    @Test func defaultsFlagsBucketsAndEtcdsFileKeepTheirMeaning() throws {
+    @Test func defaultsFlagsAndEtcdsFileKeepTheirMeaning() throws {
         #expect(try read("").configuration.member.dataDirectory == "default.moonraft")
         #expect(try read(dataFile, ["--data-dir=flag"]).configuration.member.dataDirectory == "flag")
         #expect(try read("data-dir: yaml", by: "--config-file").configuration.member.dataDirectory == "yaml")
-        #expect(try read("backup.folder = \"s3://b/p\"").configuration.backup.directory == "s3://b/p")
     }
 
     @Test func aFileInTheWorkingDirectoryIsNeverUsed() throws {
@@ -89,15 +84,7 @@ import Testing
         #expect(failure(text).hasSuffix(ending))
     }
 
-    @Test func backupsWithoutAFolderCauseAWarningUnlessTheyAreSwitchedOff() throws {
-        #expect(try load("[backup]\nkeep = 3").review().joined().contains("[backup] has no folder"))
-        #expect(try load("[backup]\nfolder = \"\"").review().isEmpty)
-        #expect(try load("[backup]\nkeep = 3", ["--backup.folder=/b"]).review().isEmpty)
-    }
-
     @Test(arguments: [
-        ("backup.folder = \"/dev/null\"", "is not a directory"),
-        ("backup.folder = \"s3:/bucket\"", "neither a directory nor s3://"),
         ("clients.admin-socket = \"/no/such/s\"", "its directory does not exist"),
         ("clients.listen = [\"unix:///no/such/s\"]", "its directory does not exist"),
     ])
@@ -108,7 +95,7 @@ import Testing
     }
 
     @Test func aReviewAcceptsPlacesThatAStartCreates() throws {
-        #expect(try load("backup.folder = \"/tmp/not-yet\"\nclients.admin-socket = \"/tmp/s\"").review().isEmpty)
+        #expect(try load("clients.admin-socket = \"/tmp/s\"").review().isEmpty)
         #expect(try load("clients.admin-socket = \"/run/not-yet/s\"").review().count == 1)
     }
 

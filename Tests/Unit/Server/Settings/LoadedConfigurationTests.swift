@@ -1,31 +1,21 @@
 // A node must start with exactly the settings that its file, environment and flags give, or fail with the position
 // of the error. Each test loads from strings and compares values or whole error texts.
 
-import MoonraftModuleFixture
 import MoonraftTOML
 import MoonraftText
 import Testing
 
 @testable import MoonraftSettings
+@testable import MoonraftSettingsFixture
 
-/// Loads from a file's text (nil: no file), variables and arguments.
 func load(
     _ text: String? = nil, _ arguments: [String] = [], environment: [String: String] = [:]
 ) throws -> LoadedConfiguration {
-    let flags = try CommandLineFlags((text == nil ? [] : ["--config", "m.toml"]) + arguments, table: .tested)
-    return try LoadedConfiguration(flags: flags, environment: environment) { _ in text ?? "" }
+    try SettingTable.core.load(text, arguments, environment: environment)
 }
 
-/// The error of loading, or "no error".
-func failure(
-    _ text: String? = nil, _ arguments: [String] = [], environment: [String: String] = [:]
-) -> String {
-    do {
-        _ = try load(text, arguments, environment: environment)
-        return "no error"
-    } catch {
-        return "\(error)"
-    }
+func failure(_ text: String? = nil, _ arguments: [String] = [], environment: [String: String] = [:]) -> String {
+    SettingTable.core.failure(text, arguments, environment: environment)
 }
 
 @Suite struct LoadedConfigurationTests {
@@ -320,7 +310,7 @@ func failure(
         #expect(try CommandLineFlags(["-h"]).wantsHelp)
         #expect(try CommandLineFlags(["--version"]).wantsVersion)
         #expect(try !CommandLineFlags(["--version=false"]).wantsVersion)
-        #expect(SettingTable.tested.help.contains("--listen-client-urls"))
+        #expect(SettingTable.core.help.contains("--listen-client-urls"))
     }
 
     @Test func theFileCanBeNamedByAVariable() throws {
@@ -334,5 +324,11 @@ func failure(
         #expect(throws: ConfigurationError(message: "cannot read /none/x: No such file or directory")) {
             try LoadedConfiguration(arguments: ["--config", "/none/x"], environment: [:])
         }
+    }
+
+    @Test func textThatGoesToTheSystemHasNoZeroByte() {
+        #expect(
+            failure("[member]\nname = \"a\\u0000b\"")
+                == "m.toml:2:8: member.name: the text contains the character U+0000")
     }
 }

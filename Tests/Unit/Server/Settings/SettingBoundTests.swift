@@ -1,8 +1,7 @@
-// Each setting on both sides of its bounds, each rule between settings at its limit, and every spelling of a value.
+// Each rule between settings at its limit, and every spelling of a value.
 import Foundation
 import Logging
 import MoonraftBase
-import MoonraftModuleFixture
 import Testing
 
 @testable import MoonraftLogging
@@ -10,51 +9,6 @@ import Testing
 @testable import MoonraftText
 
 @Suite struct SettingBoundTests {
-    /// A value that is not the default.
-    private func other(_ setting: Setting) -> Setting.Value? {
-        let candidates: [Setting.Value] =
-            switch setting.kind {
-            case .string, .retention: [.string("other")]
-            case .boolean: [.boolean(true), .boolean(false)]
-            case .integer(let range): [.integer(range.lowerBound), .integer(range.upperBound)]
-            case .duration(let range): [.duration(range.lowerBound), .duration(range.upperBound)]
-            case .size(let range), .quota(let range): [.size(range.lowerBound), .size(range.upperBound)]
-            case .urls: [.urls([EndpointURL(host: "other", port: 1)])]
-            case .strings: [.strings(["other"])]
-            case .choice(let choices): choices.map { .string($0) }
-            }
-        return candidates.first { $0 != setting.defaultValue }
-    }
-
-    @Test func noSettingChangesAnother() throws {
-        for setting in SettingTable.tested.all {
-            var configuration = NodeConfiguration()
-            setting.write(&configuration, try #require(other(setting)))
-            #expect(
-                SettingTable.tested.all.filter { $0.read(configuration) != $0.defaultValue }.map(\.key) == [setting.key]
-            )
-        }
-    }
-
-    @Test func everyBoundIsIncludedAndNothingBeyondIt() {
-        for setting in SettingTable.tested.all {
-            let (range, unit): (ClosedRange<Int>, String)
-            switch setting.kind {
-            case .integer(let bounds), .size(let bounds), .quota(let bounds):
-                range = bounds
-                unit = ""
-            case .duration(let bounds):
-                range = Int(bounds.lowerBound.wholeNanoseconds)...Int(bounds.upperBound.wholeNanoseconds)
-                unit = "ns"
-            default: continue
-            }
-            let numbers = [range.lowerBound - 1, range.lowerBound, range.upperBound, range.upperBound + 1]
-            let isTaken = numbers.map { (try? setting.value(text: "\($0)\(unit)")) != nil }
-            let isZeroDefault = setting.flag?.zeroIsDefault == true && range.lowerBound == 1
-            #expect(isTaken == [isZeroDefault, true, true, false], "\(setting.key)")
-        }
-    }
-
     @Test func everyUnitAndEveryTruthValueIsRead() throws {
         let durations = try ["1ns", "1us", "1µs", "1μs", "1ms", "1s", "1m", "1h"].map {
             try SettingText.duration($0).wholeNanoseconds
@@ -95,7 +49,7 @@ import Testing
     @Test func whatCannotWorkIsRejectedAtItsFlag() {
         let cases: [[String]] = [
             ["--name=a,b"], ["--name=a=b"], ["--name=a b"], ["--plugins.folder="], ["--listen-peer-urls="],
-            ["--clients.console", "--enable-grpc-gateway=false"], ["--listen-metrics-urls=http://localhost:2380"],
+            ["--listen-metrics-urls=http://localhost:2380"],
             ["--listen-client-http-urls=http://localhost:2379"], ["--listen-metrics-urls=http://example.org:1"],
             ["--initial-advertise-peer-urls=http://:1"], ["--initial-advertise-peer-urls=unix:///x"],
             ["--peer-client-cert-file=/c"], ["--initial-cluster=default"],
@@ -126,8 +80,8 @@ import Testing
             "snapshot-catchup-entries", "warning-apply-duration", "warning-unary-request-duration",
             "watch-progress-notify-interval",
         ]
-        for name in names { #expect(SettingTable.tested.byFlag["experimental-" + name]?.flagName == name) }
-        #expect(SettingTable.tested.byFlag["log-output"]?.flagName == "log-outputs")
+        for name in names { #expect(SettingTable.core.byFlag["experimental-" + name]?.flagName == name) }
+        #expect(SettingTable.core.byFlag["log-output"]?.flagName == "log-outputs")
     }
 
     @Test func flagsEndAtTwoDashesAndTheLastOfSeveralWins() throws {

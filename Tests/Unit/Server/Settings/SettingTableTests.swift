@@ -1,32 +1,12 @@
-// The table of settings must be consistent: no two settings share a name, and every default is within its limits and
-// survives being printed and read.
+// A section is all that a module declares, and the page of the settings in use can be read again.
 
 import Foundation
-import MoonraftModuleFixture
 import MoonraftTOML
 import Testing
 
 @testable import MoonraftSettings
 
 @Suite struct SettingTableTests {
-    @Test func namesAreUniqueAndWellFormed() {
-        var flags: Set<String> = []
-        var variables: Set<String> = []
-        for setting in SettingTable.tested.all {
-            #expect(setting.section + "." + setting.name == setting.key)
-            #expect(setting.key.allSatisfy { "abcdefghijklmnopqrstuvwxyz0123456789-.".contains($0) }, "\(setting.key)")
-            #expect(flags.insert(setting.key).inserted)
-            if let flag = setting.flag {
-                #expect(flags.insert(flag.name).inserted, "\(flag.name)")
-                #expect(!EtcdFlags.isKnown(flag.name), "\(flag.name)")
-            }
-            for name in setting.environmentNames { #expect(variables.insert(name).inserted, "\(name)") }
-            #expect(setting.reason.hasSuffix(".") && setting.reason.count > 20, "\(setting.key)")
-            if case .integer = setting.kind { #expect(!setting.unit.isEmpty, "\(setting.key)") }
-        }
-        #expect(Set(SettingTable.tested.headings.map(\.name)).count == SettingTable.tested.headings.count)
-    }
-
     private struct Greeting: ResolvingSection {
         let summary = "Greetings."
         let count = Setting.integer(
@@ -63,17 +43,6 @@ import Testing
         #expect(one.raft == other.raft && one.member.isDefault)
     }
 
-    @Test func defaultsSurvivePrintingAndReading() throws {
-        for setting in SettingTable.tested.all {
-            let text = "v = " + Setting.text(setting.defaultValue)
-            let value = try #require(try TOMLDocument.parse(text: text, file: "d")["v"])
-            #expect(try setting.value(value) == setting.defaultValue, "\(setting.key)")
-            var configuration = NodeConfiguration()
-            setting.write(&configuration, setting.defaultValue)
-            #expect(configuration == NodeConfiguration(), "\(setting.key)")
-        }
-    }
-
     @Test func effectivePageReadsBackAndHidesSecrets() throws {
         let text = """
             [member]
@@ -103,9 +72,5 @@ import Testing
         expected.pluginBindings = []
         found.pluginBindings = []
         #expect(found == expected)
-    }
-
-    @Test func theReferencePageHasTheDefaults() throws {
-        #expect(try load(ConfigurationPage.reference(.tested)).configuration == load("").configuration)
     }
 }

@@ -4,6 +4,7 @@
 import Testing
 
 @testable import MoonraftSettings
+@testable import MoonraftTestBasics
 @testable import MoonraftText
 
 @Suite struct SettingTextTests {
