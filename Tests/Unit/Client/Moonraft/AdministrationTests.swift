@@ -57,7 +57,7 @@ import Testing
     }
 
     @Test func aRejectionNamesItsPluginAndItsRequest() async throws {
-        let audit = TestCluster.Plugin(directory: counter + "/../../../../plugins/audit-log")
+        let audit = TestCluster.Plugin(directory: counter + "/../../../../../../plugins/audit-log")
         try await TestCluster.run(options: .init(plugins: [.init(directory: counter), audit])) { cluster in
             let rejection = await #expect(throws: PolicyRejection.self) { try await cluster.client.put("k", "bad") }
             #expect(rejection?.plugin == "counter" && rejection?.message == "no leader: this value is bad")
