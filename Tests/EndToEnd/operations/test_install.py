@@ -71,6 +71,9 @@ def test_a_directory_of_own_plugins_hides_only_the_bundled_ones_of_the_same_name
     assert "plugins/audit-log: No such file" in check("--plugins.folder", home / "plugins").stderr
     (home / "plugins/audit-log.lua").write_text('error("this one is mine")\n')
     assert "this one is mine" in check().stderr
+    (home / "plugins/audit-log.lua").unlink()
+    (home / "plugins/audit-log").symlink_to(tmp_path / "a volume that is not mounted")
+    assert "plugins/audit-log: Not a directory" in check().stderr
 
 
 def test_everybody_can_read_an_installation_whatever_the_umask(stand_ins, tmp_path):

@@ -135,7 +135,9 @@ package final class PluginPackage: Sendable {
     /// - Parameter other: a folder that counts if the first one has neither.
     package static func path(of name: String, in folder: String, or other: String? = nil) -> String {
         let paths = [folder, other].compactMap(\.self).flatMap { ["\($0)/\(name)", "\($0)/\(name)\(luaSuffix)"] }
-        return paths.first { access($0, F_OK) == 0 } ?? paths[0]
+        // A broken link or a missing permission must be an error. Otherwise another package would silently take its place.
+        var status = stat()
+        return paths.first { lstat($0, &status) == 0 || errno != ENOENT } ?? paths[0]
     }
 
     package func file(_ path: String) -> File? { files.first { $0.path == path } }
