@@ -140,6 +140,7 @@ fuzz:
 	scripts/fuzz.sh $(or $(SECONDS),600) $(TARGETS)
 
 lint:
+	@scripts/install-deps.sh --smoke
 	scripts/lint.sh
 
 format:
