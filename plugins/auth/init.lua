@@ -75,7 +75,9 @@ local M = { authn = identity.authn }
 
 function M.init(conf)
   rules = conf.rules
+  local prefixes = {}
   for i, rule in ipairs(rules) do
+    prefixes[i] = rule.prefix
     report_mistakes(("rules[%d]"):format(i), rule)
     local list, name = pattern_in(rule)
     if list then return false, ('rules[%d].%s: %q can never match: the only pattern is "*" in users'):format(i, list, name) end
@@ -85,7 +87,7 @@ function M.init(conf)
   if #rules == 0 and base.named and base.anonymous then hook.skip("authz") end
   if base.named and not base.anonymous and maps_roles(conf) then hook.cluster_roles() end
   hook.pure("authz")
-  hook.lease_ranges()
+  hook.lease_prefixes(prefixes)
   return identity.init(conf)
 end
 

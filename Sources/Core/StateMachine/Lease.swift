@@ -22,15 +22,13 @@ final class Lease {
     var checkpointedAt: Int64
     /// Keys whose newest record refers to this lease.
     var keys: Set<HashedKey> = []
-    /// Those of `keys`; nil until a query has asked for them.
-    var bounds: KeyBounds?
+    /// What queries have found out about `keys`: the first and the last one, and where they lie. Empty until one asks.
+    var ends: [[UInt8]] = []
+    var censuses: [KeyCensus] = []
     /// The memory that each member needs to delete these keys, which happens in one step.
     var deleteBytes = 0
     /// Where the keys are that scripts have attached.
     var scriptKeys = ScriptKeys()
-    /// A user who was last found to have write permission for all keys, at this auth revision. It avoids checking every
-    /// key for each key that the user adds.
-    var writer: (user: Principal, authRevision: UInt64)?
 
     /// When the lease expires; `never` unless this member is the leader.
     var expiry = LeaseTime.never
@@ -64,12 +62,6 @@ final class Lease {
 
     /// The keys that a user must be allowed to write in order to use the lease.
     func guardedKeys(for user: AuthName) -> Set<HashedKey> { scriptKeys.guarded(keys, for: user.text) }
-
-    func findBounds() -> KeyBounds {
-        let found = bounds ?? KeyBounds(keys)
-        bounds = found
-        return found
-    }
 
     /// The keys in ascending order.
     ///

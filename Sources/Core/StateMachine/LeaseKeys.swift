@@ -5,9 +5,8 @@ package struct LeaseKeys: Equatable, Sendable {
     /// How much a query needs to know. The first two take the same time for a lease of any size.
     package enum Detail: Equatable, Sendable {
         case count
-        /// In place of more than two keys, the first and the last key of a few ranges that cover them. These keys may have left
-        /// the lease.
-        case bounds
+        /// In place of the guarded keys between two bounds, only one key that lies there. It need not exist.
+        case samples(between: KeyBounds)
         /// In place of more keys than this, the first and the last one.
         case keys(atMost: Int)
     }
@@ -16,29 +15,17 @@ package struct LeaseKeys: Equatable, Sendable {
         package var count: Int
         /// Ascending. What the query's ``Detail`` asks for.
         package var keys: [[UInt8]]
-        /// Whether each two of `keys` are the bounds of a range.
-        package private(set) var areRanges = false
 
         package init(count: Int = 0, keys: [[UInt8]] = []) {
             self.count = count
             self.keys = keys
         }
 
-        /// - Parameter bounds: those of `all`. For a query of keys, they must be exact.
-        fileprivate init(_ all: Set<HashedKey>, _ detail: Detail, bounds: () -> KeyBounds) {
-            count = all.count
-            switch detail {
-            case .count: keys = []
-            case .bounds: keys = count <= 2 ? Lease.sorted(all) : bounds().keys
-            case .keys(let limit) where count <= limit: keys = Lease.sorted(all)
-            case .keys:
-                let exact = bounds().keys
-                keys = [exact[0], exact[exact.count - 1]]
-            }
-            areRanges = detail == .bounds && count > 2
+        fileprivate init(_ all: Set<HashedKey>, atMost limit: Int, ends: () -> [[UInt8]]) {
+            self.init(count: all.count, keys: all.count <= limit ? Lease.sorted(all) : ends())
         }
 
-        package var isComplete: Bool { keys.count == count && !areRanges }
+        package var isComplete: Bool { keys.count == count }
     }
 
     /// The keys that end with the lease.
@@ -60,16 +47,19 @@ package struct LeaseKeys: Equatable, Sendable {
 
 extension LeaseKeys {
     fileprivate init(of lease: Lease, for user: String, _ detail: Detail, at revision: Int64) {
-        // Such a query also follows when a hook has found the ranges too wide, so the next ones are narrower.
-        if case .keys = detail, lease.bounds?.areExact == false { lease.bounds = nil }
-        let attached = List(lease.keys, detail, bounds: lease.findBounds)
-        var guarded = attached
-        if lease.isShared || detail == .count {
-            // Nobody can extend or end a shared lease, so its keys need no protection.
-            guarded = List()
-        } else if !lease.scriptKeys.groups.isEmpty {
+        var attached = List(count: lease.keys.count)
+        var guarded = List()
+        if case .keys(let limit) = detail { attached = List(lease.keys, atMost: limit, ends: lease.findEnds) }
+        switch detail {
+        // Nobody can extend or end a shared lease, so its keys need no protection.
+        case _ where lease.isShared, .count: break
+        case .samples(let bounds):
+            let samples = lease.guardedSamples(for: AuthName(user), between: bounds)
+            guarded = List(count: samples.values.reduce(0, +), keys: Lease.sorted(samples.keys))
+        case .keys where lease.scriptKeys.groups.isEmpty: guarded = attached
+        case .keys(let limit):
             let keys = lease.guardedKeys(for: AuthName(user))
-            guarded = List(keys, detail) { KeyBounds(keys) }
+            guarded = List(keys, atMost: limit) { Lease.ends(of: keys) }
         }
         self.init(attached: attached, guarded: guarded, revision: revision, owner: lease.owner.text)
     }
@@ -82,61 +72,70 @@ extension StateMachine {
     }
 }
 
-/// A few ranges that cover a set of keys, as it changes.
+/// How many keys of a lease lie in each interval between some bounds.
 ///
-/// Permissions follow prefixes, so each range stays below one. A lease with keys below `/locks/` and `/services/` gets a range in
-/// each, and a user who may write both needs no permission for the keys between them.
-struct KeyBounds {
-    private struct Group {
-        let prefix: [UInt8]
-        var first: [UInt8]
-        var last: [UInt8]
+/// Permissions change only at such bounds. So a lease with 100,000 keys below `/locks/` and one below `/services/` is judged by two
+/// keys, and a put does not pay for the others.
+struct KeyCensus {
+    let bounds: KeyBounds
+    /// The keys of scripts count less, so their prefixes part the intervals further.
+    private let scriptBounds: KeyBounds
+    /// By the first possible key of each interval that is not empty.
+    private(set) var counts: [HashedKey: Int] = [:]
+
+    init(of lease: Lease, between bounds: KeyBounds) {
+        self.bounds = bounds
+        scriptBounds = KeyBounds(prefixes: lease.scriptKeys.groups.flatMap(\.prefixes))
+        for key in lease.keys { add(1, at: key.bytes) }
     }
 
-    private static let maxGroups = 8
+    mutating func add(_ number: Int, at key: [UInt8]) {
+        let (own, ofScripts) = (bounds.start(ofIntervalWith: key), scriptBounds.start(ofIntervalWith: key))
+        let start = HashedKey(bytes: own.precedes(ofScripts) ? ofScripts : own)
+        let count = counts[start, default: 0] + number
+        counts[start] = count > 0 ? count : nil
+    }
+}
 
-    /// Ascending. No prefix begins with another one.
-    private var groups: [Group] = []
-    /// False once the first or the last key of a range has left the set. The other keys still lie in the ranges.
-    private(set) var areExact = true
+extension Lease {
+    /// A lease with no more keys than this is judged by the keys themselves.
+    private static let maxKeysWithoutCensus = 4
+    /// A lease is used by few kinds of users at a time: the `authz` hooks, and each set of roles, need one census.
+    private static let maxCensuses = 4
 
-    init(_ keys: Set<HashedKey>) { for key in keys { add(key.bytes) } }
-
-    /// The first and the last key of each range.
-    var keys: [[UInt8]] { groups.flatMap { [$0.first, $0.last] } }
-
-    mutating func add(_ key: [UInt8]) {
-        if let place = groups.firstIndex(where: { key.starts(with: $0.prefix) }) {
-            if key.precedes(groups[place].first) { groups[place].first = key }
-            if groups[place].last.precedes(key) { groups[place].last = key }
-            return
-        }
-        groups.insert(Group(prefix: key, first: key, last: key), at: groups.partitionPoint { $0.prefix.precedes(key) })
-        join(below: key)
-        if groups.count > Self.maxGroups { join(below: widestBranching) }
+    /// Keys that stand for ``guardedKeys(for:)``, if no permission begins or ends except at the bounds, and how many each stands for.
+    func guardedSamples(for user: AuthName, between bounds: KeyBounds) -> [HashedKey: Int] {
+        let counts = keys.count > Self.maxKeysWithoutCensus ? census(between: bounds).counts : [:]
+        let guarded = scriptKeys.guarded(counts.isEmpty ? keys : Set(counts.keys), for: user.text)
+        return Dictionary(uniqueKeysWithValues: guarded.map { ($0, counts[$0] ?? 1) })
     }
 
-    mutating func remove(_ key: [UInt8]) {
-        if groups.contains(where: { $0.first == key || $0.last == key }) { areExact = false }
+    private func census(between bounds: KeyBounds) -> KeyCensus {
+        if let known = censuses.first(where: { $0.bounds == bounds }) { return known }
+        censuses = [KeyCensus(of: self, between: bounds)] + censuses.prefix(Self.maxCensuses - 1)
+        return censuses[0]
     }
 
-    /// One of the innermost prefixes after which groups part. The best one joins keys of one directory, and many groups.
-    private var widestBranching: [UInt8] {
-        let common = zip(groups, groups.dropFirst()).map { zip($0.prefix, $1.prefix).prefix { $0 == $1 }.map(\.0) }
-        let innermost = common.filter { outer in !common.contains { $0.count > outer.count && $0.starts(with: outer) } }
-        func rank(_ prefix: [UInt8]) -> (Int, Int, Int) {
-            let rests = groups.filter { $0.prefix.starts(with: prefix) }.map { $0.prefix.dropFirst(prefix.count) }
-            let isOneDirectory = !rests.contains { $0.contains(UInt8(ascii: "/")) }
-            return (isOneDirectory ? 1 : 0, rests.count, prefix.count)
-        }
-        return innermost.max { rank($0) < rank($1) } ?? []
+    /// The first and the last key.
+    fileprivate func findEnds() -> [[UInt8]] {
+        if ends.isEmpty { ends = Self.ends(of: keys) }
+        return ends
     }
 
-    private mutating func join(below prefix: [UInt8]) {
-        guard let low = groups.firstIndex(where: { $0.prefix.starts(with: prefix) }),
-            let high = groups.lastIndex(where: { $0.prefix.starts(with: prefix) })
-        else { preconditionFailure("no group is below the prefix") }
-        let joined = Group(prefix: prefix, first: groups[low].first, last: groups[high].last)
-        groups.replaceSubrange(low...high, with: CollectionOfOne(joined))
+    fileprivate static func ends(of keys: Set<HashedKey>) -> [[UInt8]] {
+        let all = keys.lazy.map(\.bytes)
+        return [all.min { $0.precedes($1) }, all.max { $0.precedes($1) }].compactMap(\.self)
+    }
+
+    /// Keeps what is known about the keys up to date.
+    func noteAttached(_ key: [UInt8]) {
+        for place in censuses.indices { censuses[place].add(1, at: key) }
+        if let first = ends.first, key.precedes(first) { ends[0] = key }
+        if let last = ends.last, last.precedes(key) { ends[1] = key }
+    }
+
+    func noteDetached(_ key: [UInt8]) {
+        for place in censuses.indices { censuses[place].add(-1, at: key) }
+        if ends.contains(key) { ends = [] }
     }
 }

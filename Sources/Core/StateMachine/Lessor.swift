@@ -124,21 +124,22 @@ final class Lessor {
 
     func attach(_ key: UnsafeRawBufferPointer, to id: Int64) {
         guard let lease = leases[id], case (true, let added) = lease.keys.insert(HashedKey(key)) else { return }
-        lease.bounds?.add(added.bytes)
+        lease.noteAttached(added.bytes)
         lease.deleteBytes += RequestCost.deleteBytes(keys: 1, keyBytes: key.count)
         largestDeleteBytes = max(largestDeleteBytes, lease.deleteBytes)
     }
 
     func detach(_ key: UnsafeRawBufferPointer, from id: Int64) {
         guard let lease = leases[id], let removed = lease.keys.remove(HashedKey(key)) else { return }
-        lease.bounds?.remove(removed.bytes)
+        lease.noteDetached(removed.bytes)
         lease.deleteBytes -= RequestCost.deleteBytes(keys: 1, keyBytes: key.count)
     }
 
     func detachAll() {
         for lease in leases.values {
             lease.keys = []
-            lease.bounds = nil
+            lease.ends = []
+            lease.censuses = []
             lease.deleteBytes = 0
         }
     }
@@ -161,6 +162,7 @@ final class Lessor {
         let cause = write.cause
         let followsKey = cause.map { lease.keys.contains(HashedKey(bytes: $0.key)) } ?? false
         if lease.scriptKeys.add(write.key.array, by: write.plugin, for: followsKey ? nil : cause) {
+            lease.censuses = []
             changed.insert(lease.id)
         }
     }

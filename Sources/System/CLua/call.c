@@ -8,6 +8,7 @@ void vm_begin(moonraft_vm *vm, int phase, moonraft_budget budget) {
     vm->phase = phase;
     vm->violation = 0;
     vm->used = 0;
+    vm->has_rounded_integers = 0;
     vm->since_clock = 0;
     vm->pending = 0;
     vm->rejections = 0;

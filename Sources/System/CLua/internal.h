@@ -105,6 +105,8 @@ struct moonraft_vm {
     int has_claims;
     // Whether the last text that json_parse has rejected may be JSON, but has met one of its limits.
     int has_met_json_limit;
+    // Whether this call has decoded an integer that is too large for one, so that the registry has its digits.
+    int has_rounded_integers;
 
     // Tells lazy tables from others. The registry keeps it alive.
     const void *lazy_metatable;
@@ -200,6 +202,10 @@ int vm_period(const moonraft_vm *vm);
 void *vm_allocate(void *context, void *block, size_t old, size_t size);
 void vm_free_spares(moonraft_vm *vm);
 int vm_pcall(lua_State *L);
+
+// json_numbers.c
+// Called once for each VM.
+void json_numbers_open(lua_State *L);
 
 // lazy.c
 // Called once for each VM.

@@ -147,6 +147,14 @@ static inline int add_scalar(encoder *e, json_node value) {
     }
 }
 
+// Adds a float that is a member of a table. Pops its key.
+static void add_member_float(encoder *e, int table, double value) {
+    if (!json_push_kept_text(e->L, table, value)) return add_float(e, value);
+    json_node text = json_scalar_of(e->L, -1);
+    add(e, text.text, text.count);
+    lua_pop(e->L, 1);
+}
+
 static void add_value(encoder *e, int depth);
 
 static void add_table(encoder *e, int index, int depth) {
@@ -156,8 +164,14 @@ static void add_table(encoder *e, int index, int depth) {
         add(e, "[", 1);
         for (size_t i = 1; i <= count; i++) {
             if (i > 1) add(e, ",", 1);
-            lua_rawgeti(L, index, (lua_Integer)i);
-            add_value(e, depth + 1);
+            if (lua_rawgeti(L, index, (lua_Integer)i) != LUA_TNUMBER || lua_isinteger(L, -1)) {
+                add_value(e, depth + 1);
+                continue;
+            }
+            double value = lua_tonumber(L, -1);
+            lua_pop(L, 1);
+            lua_pushinteger(L, (lua_Integer)i);
+            add_member_float(e, index, value);
         }
         add(e, "]", 1);
         return;
@@ -168,8 +182,12 @@ static void add_table(encoder *e, int index, int depth) {
         if (i > 0) add(e, ",", 1);
         add_string(e, member.key);
         add(e, ":", 1);
-        if (add_scalar(e, member.value)) continue;
+        if (member.value.type != JSON_FLOAT && add_scalar(e, member.value)) continue;
         lua_pushlstring(L, member.key.text, member.key.count);
+        if (member.value.type == JSON_FLOAT) {
+            add_member_float(e, index, member.value.number);
+            continue;
+        }
         lua_rawget(L, index);
         add_value(e, depth + 1);
     }

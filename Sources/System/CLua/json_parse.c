@@ -18,8 +18,6 @@ enum {
     MAX_KEPT_BYTES = 1 << 20,
     // Up to here, a new key is compared with each earlier one. Larger objects are sorted.
     MAX_SCANNED_KEYS = 16,
-    // A prime above 2,049, which is how many unsigned 64-bit integers can round to the same double.
-    CHECKSUMS = 2053,
 };
 
 static int beyond_limit(json_parser *d, const char *problem) {
@@ -129,20 +127,20 @@ static int read_number(json_parser *d, json_node *number) {
         d->p++;
         if (!digits(d)) return json_bad(d, "bad number");
     }
-    if (*d->p == 'e' || *d->p == 'E') {
+    int has_exponent = *d->p == 'e' || *d->p == 'E';
+    if (has_exponent) {
         d->p++;
         if (*d->p == '+' || *d->p == '-') d->p++;
         if (!digits(d)) return json_bad(d, "bad number");
     }
-    uint32_t checksum = 0;
     if (d->p == whole_end) {
         *number = (json_node){JSON_INTEGER, .integer = 0};
         if (convert_integer(start, d->p, &number->integer)) return 1;
-        for (const char *p = start + (*start == '-'); p < d->p; p++) checksum = (checksum * 10 + (uint32_t)(*p - '0')) % CHECKSUMS;
-        checksum++;
     }
     // An integer out of range becomes a float, as in Lua's own reader.
-    *number = (json_node){JSON_FLOAT, checksum, .number = strtod(start, NULL)};
+    *number = (json_node){JSON_FLOAT, .number = strtod(start, NULL)};
+    int is_plain = !has_exponent && d->p[-1] != '0' && d->p - start <= 16 && fabs(number->number) >= 1e-4;
+    if (!is_plain) number->count = (uint32_t)((uintptr_t)start - (uintptr_t)number);
     return 1;
 }
 
@@ -230,7 +228,10 @@ static int read_value(json_parser *d, int depth) {
 int json_read_scalar(json_parser *d, json_node *node) {
     d->next = node;
     d->limit = node + 1;
-    return read_value(d, 0);
+    int is_read = read_value(d, 0);
+    // The node is not in one block with the text.
+    if (is_read && node->type == JSON_FLOAT) node->count = 0;
+    return is_read;
 }
 
 // ---- the trees of a thread ----

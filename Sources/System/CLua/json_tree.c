@@ -64,8 +64,11 @@ int json_is_whole(const json_node *value) {
 }
 
 int json_equal(lua_State *L, const json_node *a, const json_node *b) {
-    if (a->type & JSON_NUMBER && b->type & JSON_NUMBER)
-        return json_number(a) == json_number(b) && (!a->count || !b->count || a->count == b->count);
+    if (json_is_rounded_integer(a) && json_is_rounded_integer(b)) {
+        json_node digits[] = {json_text_of_float(a), json_text_of_float(b)};
+        return json_equal(L, digits, digits + 1);
+    }
+    if (a->type & JSON_NUMBER && b->type & JSON_NUMBER) return json_number(a) == json_number(b);
     if (a->type != b->type || a->count != b->count || a->type == JSON_OTHER) return 0;
     vm_charge(L, a->type == JSON_STRING ? a->count / 64 : a->count);
     if (a->type == JSON_STRING) return json_is_text(a, b->text, b->count);

@@ -19,8 +19,8 @@ enum {
 // value of each member of an object.
 typedef struct {
     uint32_t type;
-    // The bytes of a string, the items of an array, or the members of an object. For an integer that was rounded to a
-    // float, a checksum of its digits; otherwise 0.
+    // The bytes of a string, the items of an array, or the members of an object. For a float that json.encode would
+    // write differently, the distance in bytes from the node to its text; otherwise 0.
     uint32_t count;
     union {
         // Also 0 or 1 for a Boolean.
@@ -52,6 +52,19 @@ static inline int json_compare_texts(const json_node *a, const json_node *b) {
     if (a->count && b->count && *a->text != *b->text) return (uint8_t)*a->text - (uint8_t)*b->text;
     int order = memcmp(a->text, b->text, a->count < b->count ? a->count : b->count);
     return order ? order : (a->count > b->count) - (a->count < b->count);
+}
+
+// The text of a float whose node has one.
+static inline json_node json_text_of_float(const json_node *number) {
+    const char *text = (const char *)number + number->count;
+    return (json_node){JSON_STRING, (uint32_t)strspn(text, "+-.0123456789Ee"), .text = text};
+}
+
+// Whether it is written as an integer, but is too large for one.
+static inline int json_is_rounded_integer(const json_node *value) {
+    if (value->type != JSON_FLOAT || !value->count) return 0;
+    json_node text = json_text_of_float(value);
+    return strspn(text.text, "-0123456789") == text.count;
 }
 
 // Exact for every number.
@@ -99,6 +112,15 @@ __attribute__((always_inline)) static inline json_node json_scalar_of(lua_State 
 void json_push(lua_State *L, const json_node *value);
 // The same with lazy tables. The strings of the tree must lie in `text`.
 void json_push_lazily(lua_State *L, const json_node *tree, const char *text, size_t count);
+
+// json_numbers.c
+// Remembers the text of a float that is a member of the table at `table`. Its key is on top of the stack.
+void json_keep_text(lua_State *L, int table, const json_node *number);
+// Remembers the digits of an integer that was rounded, for the rest of the call.
+void json_keep_digits(lua_State *L, const json_node *number);
+// Replaces the key of a member, on top of the stack, by the text from which its value was decoded. Returns 0 and pops the key if
+// there is none.
+int json_push_kept_text(lua_State *L, int table, double value);
 
 // json_parse.c
 // The tree of the string at `index`, which is valid until the next call. If it cannot read the text, it pushes nil and a

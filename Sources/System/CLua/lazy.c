@@ -42,11 +42,14 @@ static void push_lazy(lua_State *L, const json_node *object, int holder) {
     lua_setmetatable(L, -2);
 }
 
+static inline int has_text(const json_node *value) { return value->type == JSON_FLOAT && value->count; }
+
 static void push_object(lua_State *L, const json_node *object, int holder) {
     luaL_checkstack(L, 4, NULL);
     lua_createtable(L, 0, (int)object->count);
     FOR_NAMES(name, object) {
         lua_pushlstring(L, name->text, name->count);
+        if (has_text(name + 1)) json_keep_text(L, -2, name + 1);
         push_value(L, name + 1, holder);
         lua_rawset(L, -3);
     }
@@ -58,6 +61,11 @@ static void push_array(lua_State *L, const json_node *array, int holder) {
     lua_setmetatable(L, -2);
     lua_Integer i = 0;
     FOR_ITEMS(item, array) {
+        if (has_text(item)) {
+            lua_pushinteger(L, i + 1);
+            json_keep_text(L, -2, item);
+            lua_pop(L, 1);
+        }
         // A script usually goes through all items, and then lazy ones would cost more.
         item->type == JSON_OBJECT ? push_object(L, item, holder) : push_value(L, item, holder);
         lua_rawseti(L, -2, ++i);
@@ -70,7 +78,10 @@ static void push_value(lua_State *L, const json_node *value, int holder) {
     switch (value->type) {
     case JSON_STRING: lua_pushlstring(L, value->text, value->count); break;
     case JSON_INTEGER: lua_pushinteger(L, value->integer); break;
-    case JSON_FLOAT: lua_pushnumber(L, value->number); break;
+    case JSON_FLOAT:
+        if (value->count) json_keep_digits(L, value);
+        lua_pushnumber(L, value->number);
+        break;
     case JSON_BOOLEAN: lua_pushboolean(L, (int)value->integer); break;
     case JSON_NULL: lua_pushlightuserdata(L, NULL); break;
     case JSON_ARRAY: push_array(L, value, holder); break;
@@ -91,6 +102,7 @@ void json_push_lazily(lua_State *L, const json_node *tree, const char *text, siz
     for (size_t i = 0; i < nodes; i++) {
         copy->nodes[i] = tree[i];
         if (tree[i].type == JSON_STRING) copy->nodes[i].text = own_text + (tree[i].text - text);
+        if (has_text(tree + i)) copy->nodes[i].count = (uint32_t)(own_text - (char *)(copy->nodes + i) + ((const char *)(tree + i) + tree[i].count - text));
     }
     push_value(L, copy->nodes, lua_gettop(L));
     lua_remove(L, -2);
@@ -143,6 +155,7 @@ void lazy_complete(lua_State *L, int index) {
     int holder = lua_gettop(L);
     FOR_NAMES(name, object) {
         lua_pushlstring(L, name->text, name->count);
+        if (has_text(name + 1)) json_keep_text(L, table, name + 1);
         if (!push_known(L, name + 1, holder)) json_push(L, name + 1);
         lua_rawset(L, table);
     }

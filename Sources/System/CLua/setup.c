@@ -182,6 +182,7 @@ int vm_set_up(lua_State *L) {
     lua_setfield(L, -2, "__metatable");
     lua_rawsetp(L, LUA_REGISTRYINDEX, &key_array);
     lazy_open(L);
+    json_numbers_open(L);
 
     // The metatable of strings: it has the methods, and scripts cannot change it.
     lua_pushliteral(L, "");

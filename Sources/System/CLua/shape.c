@@ -157,7 +157,7 @@ int json_shape(lua_State *L) {
 static int type_of(const json_node *value) {
     lua_Integer whole;
     int is_integer = value->type == JSON_FLOAT
-        && (value->count || (json_is_whole(value) && lua_numbertointeger(value->number, &whole)));
+        && (json_is_rounded_integer(value) || (json_is_whole(value) && lua_numbertointeger(value->number, &whole)));
     return is_integer ? JSON_INTEGER : (int)value->type;
 }
 

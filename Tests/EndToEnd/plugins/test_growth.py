@@ -63,15 +63,17 @@ def call_all(client, method, requests):
             call.result()
 
 
-@pytest.mark.parametrize("bindings, prefixes", [(VALIDATION, b"a"), (AUTH, b"a"), (AUTH, b"ac")],
-                         ids=["key-validation", "auth", "auth in two prefixes"])
+@pytest.mark.parametrize("bindings, prefixes", [
+    (VALIDATION, [b"/a/"]), (AUTH, [b"/a/"]), (AUTH, [b"/a/", b"/c/"]), (AUTH, [b"/a/l", b"/a/n"]), (AUTH + INDEX, [b"/a/"]),
+], ids=["key-validation", "auth", "auth in two prefixes", "auth around a deny", "auth with an index"])
 def test_a_put_does_not_pay_for_the_other_keys_of_its_lease(start, bindings, prefixes):
     member = start(bindings)
-    client = as_user(member, "ann") if bindings == AUTH else member.client()
+    client = member.client() if bindings == VALIDATION else as_user(member, "ann")
 
     def cost(keys):
         lease = client.grant(600).ID
-        puts = [{"key": b"/%c/%d/%d" % (prefixes[number % len(prefixes)], keys, number), "lease": lease} for number in range(keys)]
+        puts = [{"key": b"%s%d/%d" % (prefixes[number % len(prefixes)], keys, number), "value": b'{"f": 1}', "lease": lease}
+                for number in range(keys)]
         call_all(client, "KV.Put", puts)
         return cpu_seconds(member, lambda: call_all(client, "KV.Put", (puts * 100)[:1000]))
 
@@ -79,7 +81,7 @@ def test_a_put_does_not_pay_for_the_other_keys_of_its_lease(start, bindings, pre
     assert max(cost(1000), cost(20_000)) < 3 * few
 
 
-def test_the_range_of_a_lease_decides_only_if_it_is_allowed(start):
+def test_a_lease_is_judged_by_the_keys_that_it_has_now(start):
     member = start(AUTH)
     ann, bob = as_user(member, "ann"), as_user(member, "bob")
     lease = ann.grant(600).ID
@@ -135,6 +137,27 @@ def test_deletes_of_many_indexed_ranges_are_linear(start):
     client.put(b"/a/10007/x", b'{"f": 2}')
     client.txn([], deletes[:10] + [delete_op(b"/a/1000", b"/a/1001")])
     assert [pair.key for pair in client.prefix(b"/by/").kvs] == [b"/by/1/first"]
+
+
+@pytest.mark.parametrize("judge", ["index", "rule"])
+@pytest.mark.parametrize("ends", [lambda i, size: (i, i + 2), lambda i, size: (0, i + 1), lambda i, size: (0, size)],
+                         ids=["a chain", "nested", "the same"])
+def test_overlapping_deletes_are_linear(start, tmp_path, judge, ends):
+    member = start(INDEX if judge == "index" else "", "--max-txn-ops", "1000")
+    client = member.client()
+    if judge == "rule":
+        (tmp_path / "reads.lua").write_text('rule.validate("/a/", function(c) if kv.get(c.key) and not c.new then return false end end)')
+        run([moonctl_binary(), "--endpoints", member.address, "plugin", "apply", tmp_path / "reads.lua"])
+    else:
+        eventually(lambda: client.put(b"/a/first", b'{"f": 1}') and client.prefix(b"/by/").count)
+
+    def cost(size):
+        puts = [put_op(b"/a/%04d" % number, b'{"f": 2}') for number in range(size)]
+        deletes = [delete_op(*(b"/a/%04d" % end for end in ends(number, size))) for number in range(size)]
+        return cpu_seconds(member, lambda: [client.txn([], ops) for _ in range(800 // size) for ops in (puts, deletes)])
+
+    assert cost(800) < 3 * cost(40)
+    assert client.prefix(b"/a/0").count == client.prefix(b"/by/2/").count == 0
 
 
 def test_a_quota_is_linear_in_the_operations_of_a_transaction(start):

@@ -121,7 +121,8 @@ def test_an_edit_neither_reveals_a_secret_nor_rounds_a_number(start, plugins):
     client.put(b"/secrets/a", b"open sesame")
     assert "copies a secret value" in reason(client.put, b"/copy")
     client.put(b"/number", b'{"id":12345678901234567890}')
-    assert reason(client.put, b"/number", b'{"id":12345678901234567890,"edit":true}') == "policy could not be evaluated"
+    client.put(b"/number", b'{"id":12345678901234567890,"edit":true,"weight":1.0}')
+    assert client.get(b"/number").value == b'{"edit":false,"id":12345678901234567890,"weight":1.0}'
     client.put(b"/number", b'{"id":1234567890123456789,"edit":true}')
     assert json.loads(client.get(b"/number").value) == {"id": 1234567890123456789, "edit": False}
 

@@ -22,15 +22,13 @@ extension StateMachine {
 
     private func mayUse(_ id: Int64, _ requester: Principal) -> Bool {
         guard id != 0, let lease = lessor.lease(id) else { return true }
-        if let writer = lease.writer, writer.authRevision == auth.revision, writer.user == requester { return true }
         guard let permissions = auth.permissions(for: requester) else { return false }
         if permissions.isRoot { return true }
         if lease.owner == requester.leaseOwner, featureLevel < .release06 || !permissions.mayWriteNothing {
             return true
         }
-        let mayWriteAll = lease.guardedKeys(for: requester.name).allSatisfy { permissions.allows(.write, $0) }
-        if mayWriteAll { lease.writer = (requester, auth.revision) }
-        return mayWriteAll
+        let samples = lease.guardedSamples(for: requester.name, between: permissions.boundsOfWrites)
+        return samples.keys.allSatisfy { permissions.allows(.write, $0) }
     }
 
     /// Checks the lease of a revocation.
@@ -44,10 +42,7 @@ extension StateMachine {
     ///
     /// - Throws: `permissionDenied`.
     func checkLease(of put: PutRequestView, _ requester: Principal?) throws(ApplyError) {
-        if put.lease == 0 || !auth.isEnabled { return }
-        if !isShared(put.lease) { try checkLease(put.lease, requester) }
-        // The new key may be one that the other user may not write.
-        if let lease = lessor.lease(put.lease), lease.writer?.user != requester { lease.writer = nil }
+        if put.lease != 0, auth.isEnabled, !isShared(put.lease) { try checkLease(put.lease, requester) }
     }
 
     /// Checks the leases of all puts, whichever branch will run.

@@ -32,6 +32,9 @@ package struct UserPermissions: Sendable, Equatable {
 
     func allows(_ access: Access, _ key: HashedKey) -> Bool { key.bytes.withUnsafeBytes { allows(access, key: $0) } }
 
+    /// Where the keys that the user may write begin and end.
+    var boundsOfWrites: KeyBounds { writable.bounds }
+
     var mayWriteNothing: Bool { !isRoot && writable == KeySpans([]) }
 
     /// Checks a command before it is proposed, and when it is applied. The permission that a command needs is decided
@@ -144,13 +147,11 @@ extension Command.Kind {
 
 // A set of keys, as the bounds of disjoint ranges that do not touch: start, end, start, end and so on, ascending. A key
 // belongs to the set if the number of bounds at or before it is odd. The last range has no end if the number of bounds
-// is odd. All bounds are in one block of memory, so a lookup allocates nothing.
+// is odd.
 
 /// A set of keys, made of ranges.
 struct KeySpans: Equatable, Sendable {
-    private var bytes: [UInt8] = []
-    /// Where each bound ends in `bytes`.
-    private var ends: [Int] = []
+    private(set) var bounds = KeyBounds()
 
     /// The union of ranges that are valid permissions. They may overlap, and are joined where they touch.
     init(_ permissions: [AuthPermission]) {
@@ -166,52 +167,76 @@ struct KeySpans: Equatable, Sendable {
         for span in spans.dropFirst() {
             guard let end = open.end else { break }
             if end.precedes(span.from) {
-                append(open.from)
-                append(end)
+                bounds.append(open.from)
+                bounds.append(end)
                 open = span
             } else if span.end.map({ end.precedes($0) }) ?? true {
                 open.end = span.end
             }
         }
-        append(open.from)
-        if let end = open.end { append(end) }
-    }
-
-    private mutating func append(_ bound: [UInt8]) {
-        bytes.append(contentsOf: bound)
-        ends.append(bytes.count)
+        bounds.append(open.from)
+        if let end = open.end { bounds.append(end) }
     }
 
     /// The ranges in ascending order, in the form of requests.
     var ranges: [(key: [UInt8], rangeEnd: [UInt8])] {
-        let bounds = zip([0] + ends, ends).map { Array(bytes[$0..<$1]) } + [[0]]
-        return stride(from: 0, to: ends.count, by: 2).map { (bounds[$0], bounds[$0 + 1]) }
+        stride(from: 0, to: bounds.count, by: 2).map { (bounds[$0], $0 + 1 < bounds.count ? bounds[$0 + 1] : [0]) }
     }
 
     /// Whether every key of a range belongs to the set. A range that selects nothing because its end is not after its
     /// start counts like its start alone, as in etcd.
     func covers(_ key: UnsafeRawBufferPointer, _ rangeEnd: UnsafeRawBufferPointer) -> Bool {
-        bytes.withUnsafeBytes { bytes in
-            ends.withUnsafeBufferPointer { ends in
-                func bound(_ index: Int) -> UnsafeRawBufferPointer {
-                    UnsafeRawBufferPointer(rebasing: bytes[(index == 0 ? 0 : ends[index - 1])..<ends[index]])
-                }
-                // Count the bounds at or before the first key of the range.
-                var low = 0
-                var high = ends.count
-                while low < high {
-                    let middle = (low + high) / 2
-                    if Self.isAtOrBefore(bound(middle), key) { low = middle + 1 } else { high = middle }
-                }
-                if low % 2 == 0 { return false }
-                if low == ends.count || rangeEnd.isEmpty { return true }
-                return !KeyRange.isOpenEnd(rangeEnd) && KeyRange.compare(rangeEnd, bound(low)) <= 0
-            }
+        let passed = bounds.count(atOrBefore: key)
+        if passed % 2 == 0 { return false }
+        if passed == bounds.count || rangeEnd.isEmpty { return true }
+        return !KeyRange.isOpenEnd(rangeEnd) && bounds.withBound(passed) { KeyRange.compare(rangeEnd, $0) <= 0 }
+    }
+}
+
+/// Ascending keys that part all keys into intervals. They are in one block of memory, so a lookup allocates nothing.
+package struct KeyBounds: Equatable, Sendable {
+    private var bytes: [UInt8] = []
+    /// Where each bound ends in `bytes`.
+    private var ends: [Int] = []
+
+    init() {}
+
+    /// Two keys of one interval begin with the same of these prefixes.
+    package init(prefixes: [[UInt8]]) {
+        let intervals = prefixes.map(KeyInterval.init(prefix:))
+        for bound in Set(intervals.map(\.from) + intervals.compactMap(\.to)).sorted(by: { $0.precedes($1) }) {
+            append(bound)
         }
     }
 
-    /// No key is empty, so a range that starts with the empty key starts with the first possible key: one zero byte.
-    private static func isAtOrBefore(_ bound: UnsafeRawBufferPointer, _ key: UnsafeRawBufferPointer) -> Bool {
-        key.isEmpty ? KeyRange.isOpenEnd(bound) : KeyRange.compare(bound, key) <= 0
+    var count: Int { ends.count }
+
+    subscript(index: Int) -> [UInt8] { withBound(index) { Array($0) } }
+
+    fileprivate mutating func append(_ bound: [UInt8]) {
+        bytes.append(contentsOf: bound)
+        ends.append(bytes.count)
+    }
+
+    fileprivate func withBound<Result>(_ index: Int, _ body: (UnsafeRawBufferPointer) -> Result) -> Result {
+        bytes.withUnsafeBytes {
+            body(UnsafeRawBufferPointer(rebasing: $0[(index == 0 ? 0 : ends[index - 1])..<ends[index]]))
+        }
+    }
+
+    fileprivate func count(atOrBefore key: UnsafeRawBufferPointer) -> Int {
+        var rest = ends.indices
+        while !rest.isEmpty {
+            let middle = rest.lowerBound + rest.count / 2
+            // No key is empty, so a range that starts with the empty key starts with the first possible key: one zero byte.
+            let isPassed = withBound(middle) { key.isEmpty ? KeyRange.isOpenEnd($0) : KeyRange.compare($0, key) <= 0 }
+            rest = isPassed ? middle + 1..<rest.upperBound : rest.lowerBound..<middle
+        }
+        return rest.lowerBound
+    }
+
+    func start(ofIntervalWith key: [UInt8]) -> [UInt8] {
+        let passed = key.withUnsafeBytes { count(atOrBefore: $0) }
+        return passed == 0 ? [0] : self[passed - 1]
     }
 }

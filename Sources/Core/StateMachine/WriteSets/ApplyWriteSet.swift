@@ -164,11 +164,7 @@ extension StateMachine {
                 _ = delete(write.key, write.rangeEnd)
                 continue
             }
-            if write.lease != 0 {
-                // The client that last used the lease may have no permission for this key.
-                lessor.lease(write.lease)?.writer = nil
-                if featureLevel >= .release06 { lessor.noteCause(of: write) }
-            }
+            if write.lease != 0, featureLevel >= .release06 { lessor.noteCause(of: write) }
             put(write.key, value, lease: write.lease)
         }
         return store.commit()

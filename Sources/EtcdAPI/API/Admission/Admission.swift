@@ -28,8 +28,6 @@ package final class Admission {
     var leases: RequestLeases?
     /// The leases to which scripts have attached keys in an earlier evaluation, although the client has not named them.
     var chosenLeases: Set<Int64> = []
-    /// Whether an `authz` hook has rejected the ranges that cover the keys of the leases.
-    var needsEachLeaseKey = false
     /// Whether the member deletes keys by itself (``PluginRequest/isForced``).
     var isForced = false
     /// Nil if no plugin is bound to the method, and before the `identity` check.
@@ -159,7 +157,7 @@ extension Decision.Dependency {
         case .readIndex, .readIndexIfPossible, .lease: .readIndex
         case .auditRecord: .audit
         case .provider, .otherRequests: .plugins
-        case .plugins, .leaseKeys, .appliedState, .turn, .chosenLeases, .eachLeaseKey, .signingKeys: .queue
+        case .plugins, .leaseKeys, .appliedState, .turn, .chosenLeases, .signingKeys: .queue
         }
     }
 }
@@ -209,9 +207,8 @@ extension Admission {
         case .lease:
             if isCurrent { return findLease(resume) }
             wait(for: .readIndex) { [self] failure in failure == nil ? findLease(resume) : resume(failure) }
-        case .appliedState, .chosenLeases, .eachLeaseKey:
+        case .appliedState, .chosenLeases:
             keepSideEffects()
-            if dependency == .eachLeaseKey { needsEachLeaseKey = true }
             if dependency == .appliedState { attempts?.needsAppliedState = true }
             resume(nil)
         case .provider:
@@ -261,7 +258,7 @@ extension Admission {
 
     private func findLeaseKeys(_ resume: @escaping (RPCStatus?) -> Void) {
         let ids = Set(evaluation?.leaseIDs ?? []).union(chosenLeases)
-        guard let detail = evaluation?.leaseDetail(needsEachKey: needsEachLeaseKey), !ids.isEmpty else {
+        guard let detail = evaluation?.leaseDetail, !ids.isEmpty else {
             preconditionFailure("a request to \(method) waits for the keys of leases, but uses none")
         }
         var found = RequestLeases(method, detail)

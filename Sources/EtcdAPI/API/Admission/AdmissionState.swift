@@ -155,7 +155,7 @@ struct AdmissionState: Equatable {
         switch dependency {
         case .readIndex, .lease: readIndex = .applied
         case .readIndexIfPossible: readIndex = failure == nil ? .applied : .unavailable
-        case .plugins, .leaseKeys, .appliedState, .turn, .chosenLeases, .eachLeaseKey, .signingKeys, .provider,
+        case .plugins, .leaseKeys, .appliedState, .turn, .chosenLeases, .signingKeys, .provider,
             .otherRequests:
             break
         // The decision is final once it is recorded.
@@ -163,7 +163,7 @@ struct AdmissionState: Equatable {
         }
         // One set of plugins must evaluate the whole request, on one state of the store.
         let startsOver =
-            pluginsWereReplaced || [.appliedState, .turn, .chosenLeases, .eachLeaseKey].contains(dependency)
+            pluginsWereReplaced || [.appliedState, .turn, .chosenLeases].contains(dependency)
             || (dependency == .provider && check.runsHooks)
         guard startsOver, let first = checks.firstIndex(of: .identity) else { return run(at: position) }
         warnings = []

@@ -103,13 +103,11 @@ final class HookEvaluation {
     }
 
     /// Only `authz` sees the keys of a lease that does not end, so other requests do not pay for them.
-    func leaseDetail(needsEachKey: Bool) -> LeaseKeys.Detail {
+    var leaseDetail: LeaseKeys.Detail {
         let shown = LeaseKeys.Detail.keys(atMost: request.maxShownLeaseKeys)
         if request.endsLease { return shown }
-        // The ranges have been rejected, and the lease would expire although its holder may write all its keys.
-        if needsEachKey && chain.set.acceptsLeaseRanges { return .keys(atMost: PluginRequest.maxEndingKeys) }
         guard chain.set.selects(request.rpc).contains(.authz) else { return .count }
-        return chain.set.acceptsLeaseRanges ? .bounds : shown
+        return chain.set.leaseBounds.map { .samples(between: $0) } ?? shown
     }
 
     var leaseIDs: [Int64] { RequestLeases.ids(in: request) }
@@ -140,7 +138,6 @@ final class HookEvaluation {
         self.leases = leases
         leases?.attachGuardedKeys(to: &request)
         phase = .authorizing
-        state.showsLeaseBounds = leases?.showsBounds == true
         state.hasReadIndex = hasReadIndex
         state.pending = attempts?.needsAppliedState == true ? nil : gate.conflicts.pending
         state.providerCalls = gate.providerCalls(of: call)

@@ -20,9 +20,6 @@ struct RequestLeases {
         self.detail = detail
     }
 
-    /// Whether `authz` sees ranges that may be wider than necessary.
-    var showsBounds: Bool { detail == .bounds && found.values.contains { !$0.guarded.isComplete } }
-
     /// The leases that a request uses, without duplicates.
     static func ids(in request: PluginRequest) -> [Int64] {
         if request.ops.isEmpty { return request.usesLeases ? [request.lease] : [] }
@@ -44,8 +41,8 @@ struct RequestLeases {
         if !unknown.isEmpty && request.endsLease { return }
         let lists = found.sorted { $0.key < $1.key }.map(\.value.guarded)
         let count = lists.reduce(0) { $0 + $1.count }
-        guard case .keys(let limit) = detail else { return request.attach(leaseRanges: lists, count: count) }
-        request.attach(leaseKeys: lists.flatMap(\.keys), count: count, atMost: limit)
+        guard case .keys = detail else { return request.attach(leaseSamples: lists.flatMap(\.keys), count: count) }
+        request.attach(leaseKeys: lists.flatMap(\.keys), count: count)
     }
 
     /// Replaces these keys by what the other hooks see: the keys that the request deletes, or else only their number.

@@ -28,8 +28,6 @@ package final class HookState {
     package var mayPause = false
     /// What the roles of the cluster allow the caller; nil if they do not restrict it.
     package var permissions: UserPermissions?
-    /// Whether `authz` sees a range in place of the keys of leases, so that only its consent is final.
-    package var showsLeaseBounds = false
     /// If set, only the binding with this id runs.
     var onlyPlugin: String?
 

@@ -7,7 +7,7 @@ package enum HostFunction: Int32, CaseIterable {
     case ruleValidate, ruleMutate, ruleObserve, declare
     // Only for ``RulePrelude``.
     case ruleRead, ruleEdit, ruleParts
-    case hookSkip, hookPure, hookLeaseRanges, hookCertificates, hookRecords, hookChanges, hookOldValues
+    case hookSkip, hookPure, hookLeasePrefixes, hookCertificates, hookRecords, hookChanges, hookOldValues
     case hookClusterRoles, hookMistake, hookCheckPrefix, hookCheckPattern
     case jsonEncode, jsonDecode, jsonGet, jsonFind, jsonArray, jsonIsArray, jsonShape, jsonSchema, jsonSet
     case regexCompile, regexTest, regexMatch, compiledTest, compiledMatch, compiledFind, compiledReplace
@@ -52,7 +52,7 @@ extension HostFunction {
         case .logError: Self.log("error")
         case .ruleValidate, .ruleMutate, .ruleObserve, .declare, .ruleRead, .ruleEdit, .ruleParts: definitionOfRule
         case .identityMayWrite: definitionOfMayWrite
-        case .hookSkip, .hookPure, .hookLeaseRanges, .hookCertificates, .hookRecords, .hookChanges, .hookOldValues:
+        case .hookSkip, .hookPure, .hookLeasePrefixes, .hookCertificates, .hookRecords, .hookChanges, .hookOldValues:
             definitionOfHookOption
         case .hookClusterRoles, .hookMistake, .hookCheckPrefix, .hookCheckPattern: definitionOfCheck
         case .jsonEncode: LibraryDefinitions.jsonEncode

@@ -130,7 +130,7 @@ extension HostFunction {
             .metricSet, .metricObserve, .metricRemove, .logDebug, .logInfo, .logWarn, .logError:
             .sideEffect
         case .jobReport, .hookSkip, .hookPure, .hookCertificates, .hookRecords, .hookChanges, .hookOldValues,
-            .hookLeaseRanges, .jsonEncode, .jsonDecode,
+            .hookLeasePrefixes, .jsonEncode, .jsonDecode,
             .hookClusterRoles, .hookMistake, .hookCheckPrefix, .hookCheckPattern, .jsonArray,
             .jsonIsArray,
             .jsonGet, .jsonFind, .jsonShape, .jsonSchema, .jsonSet, .regexCompile, .regexTest, .regexMatch,

@@ -112,7 +112,11 @@ final class HostFunctions {
                 throw HostError("name must be \"authz\" or \"admit_validate\"")
             }
             moonraft_vm_remember(call.vm, hook.rawValue)
-        case .hookLeaseRanges: context.plugin.credentials.acceptsLeaseRanges.store(true, ordering: .relaxed)
+        case .hookLeasePrefixes:
+            guard let prefixes = call.any(0).items?.map(\.bytes) as? [[UInt8]] else {
+                throw HostError("prefixes must be an array of strings")
+            }
+            context.plugin.credentials.leasePrefixes.withLock { $0 = prefixes }
         case .hookOldValues: changes.wantsOldValues = true
         case .hookRecords: try records.writeRecord(call)
         case .hookChanges: throw HostError("hook.changes takes the place of on_event; it cannot be called")

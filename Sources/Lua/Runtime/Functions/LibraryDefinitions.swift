@@ -11,7 +11,7 @@ enum LibraryDefinitions {
         "json", "decode", [text], ["any", "string?", "\"limit\"?"],
         """
         The value; or nil, why the text cannot be read, and `limit` if it may be JSON nevertheless. Integers outside \
-        the signed 64-bit range are rounded to floats.
+        the signed 64-bit range become floats, but `encode` writes each unchanged number as it was.
         """)
     static let jsonGet = native(
         "json", "get", [text, path], ["any", "string?", "\"limit\"?"],
@@ -155,13 +155,12 @@ extension HostFunction {
                 covers many keys.
                 """
             )
-        case .hookLeaseRanges:
+        case .hookLeasePrefixes:
             Definition(
-                "hook", "lease_ranges", [.initialize], [],
+                "hook", "lease_prefixes", [.initialize], [.init("prefixes", "string[]")],
                 """
-                Lets `authz` judge the keys of a lease as a few ranges that cover them, which takes the same time for \
-                any number of keys. If the hook rejects these, it runs again with the keys themselves, so it \
-                should neither log nor count its rejections.
+                Promises that `authz` judges a key only by which of these prefixes it begins with. The hook then gets \
+                a few `lease_key` ops that stand for all keys of a lease, however many it has.
                 """)
         case .hookCertificates:
             Definition(

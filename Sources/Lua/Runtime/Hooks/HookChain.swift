@@ -289,7 +289,6 @@ package final class HookChain {
         switch outcome {
         case .allowed: keepPreconditions(of: link, hook)
         case .rejected, .failed:
-            if hook == .authz && state.showsLeaseBounds { return .wait(for: .eachLeaseKey) }
             // That may be due to a write that never takes effect.
             if link.plugin.mode == .enforce, state.reads?.dependsOnPendingWrites == true {
                 return .wait(for: .appliedState)

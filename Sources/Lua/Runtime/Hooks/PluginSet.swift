@@ -24,6 +24,8 @@ package final class PluginSet: Sendable {
     package let shared: SharedBindings?
     /// Whether a plugin checks credentials.
     package let hasAuthn: Bool
+    /// Where the decisions of the `authz` hooks about the keys of a lease can change; nil unless all have called `hook.lease_prefixes`.
+    package let leaseBounds: KeyBounds?
     /// Whether a plugin can ask another system.
     package let hasProviders: Bool
     /// Whether a request may be evaluated again, after a conflict or the response of a provider.
@@ -157,6 +159,10 @@ package final class PluginSet: Sendable {
             }
         }
         hasAuthn = !chains[Int(PluginHook.authn.rawValue) - 1].isEmpty
+        let leasePrefixes = plugins.filter { $0.hooks.contains(.authz) }.map { plugin in
+            plugin.credentials.leasePrefixes.withLock { $0 }.map { $0 + plugin.prefixes }
+        }
+        leaseBounds = leasePrefixes.contains(nil) ? nil : KeyBounds(prefixes: leasePrefixes.flatMap { $0 ?? [] })
         derivations = plugins.filter { $0.mode == .enforce }.flatMap(\.derivations)
         hasProviders = plugins.contains { !$0.providers.isEmpty }
         mayEvaluateAgain = hasProviders || plugins.contains { !$0.trackedHooks.isDisjoint(with: $0.hooks) }
@@ -296,11 +302,6 @@ package final class PluginSet: Sendable {
     package func showsLeaseKeys(to rpc: RPCKind) -> Bool {
         let hooks = rpc == .put || rpc == .txn ? matchers[Int(rpc.rawValue)].withoutRules : selects(rpc)
         return !hooks.isDisjoint(with: [.authz, .admitMutate, .admitValidate])
-    }
-
-    /// Whether all `authz` hooks have called `hook.lease_ranges`.
-    package var acceptsLeaseRanges: Bool {
-        plugins.allSatisfy { !$0.hooks.contains(.authz) || $0.credentials.acceptsLeaseRanges.load(ordering: .relaxed) }
     }
 
     /// Whether a client has the user name of a plugin's timers, for which policies make exceptions.

@@ -97,22 +97,12 @@ enum RulePrelude {
         end
         function Change:__newindex(name) error("a rule cannot set change." .. tostring(name), 2) end
 
-        -- Whether parsing has rounded a number, which encoding would then change.
-        local function is_rounded(document)
-          if type(document) ~= "table" then return math.type(document) == "float" and math.abs(document) >= 2 ^ 53 end
-          for _, item in next, document do if is_rounded(item) then return true end end
-          return false
-        end
-
         -- Hands an edited value to the host, and passes on what the rule has returned.
         local function finish(...)
           if change.new ~= new then error("a rule cannot replace change.new", 0) end
           if not may_edit then return ... end
           if change.key ~= changed_key then error("a rule cannot set change.key", 0) end
           if is_json_edited() then
-            if is_rounded(parsed(new.value)) then
-              error("the value has a number that encoding would round; edit it with json.set", 0)
-            end
             local is_json, text = pcall(json.encode, new_json)
             if not is_json then error("the rule has made change.new.json invalid: " .. text, 0) end
             edit(text)

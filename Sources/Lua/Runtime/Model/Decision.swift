@@ -30,8 +30,6 @@ package enum Decision: Sendable, Equatable {
         case turn
         /// A new evaluation, in which `authz` also sees the keys of the leases that scripts have chosen.
         case chosenLeases
-        /// A new evaluation, in which `authz` sees the keys of leases instead of a range that covers them.
-        case eachLeaseKey
         /// The refresh of a key set that could not verify the caller's token.
         case signingKeys
         /// The response of a provider. If a hook has asked for it, a new evaluation follows.

@@ -200,11 +200,10 @@ package struct PluginRequest: Sendable, Equatable {
     /// - Parameters:
     ///   - keys: must include the first and the last key.
     ///   - count: the number of keys, if `keys` does not have all of them.
-    ///   - limit: in place of ``maxShownLeaseKeys``.
-    package mutating func attach(leaseKeys keys: [[UInt8]], count: Int? = nil, atMost limit: Int? = nil) {
+    package mutating func attach(leaseKeys keys: [[UInt8]], count: Int? = nil) {
         let kind = endsLease ? PluginOp.Kind.deleteRange : .leaseKey
         leaseKeys = count ?? keys.count
-        if keys.count == leaseKeys && keys.count <= limit ?? maxShownLeaseKeys {
+        if keys.count == leaseKeys && keys.count <= maxShownLeaseKeys {
             ops += keys.map { PluginOp(kind: kind, key: $0) }
         } else if let first = keys.min(by: { $0.lexicographicallyPrecedes($1) }),
             let last = keys.max(by: { $0.lexicographicallyPrecedes($1) })
@@ -213,16 +212,10 @@ package struct PluginRequest: Sendable, Equatable {
         }
     }
 
-    /// The same for leases that do not end, from queries of their bounds or their count.
-    package mutating func attach(leaseRanges lists: [LeaseKeys.List], count: Int) {
+    /// The same for leases that do not end, with keys that stand for all of theirs (`hook.lease_prefixes`).
+    package mutating func attach(leaseSamples keys: [[UInt8]], count: Int) {
         leaseKeys = count
-        for list in lists {
-            for i in stride(from: 0, to: list.keys.count, by: list.areRanges ? 2 : 1) {
-                let isRange = list.areRanges && list.keys[i] != list.keys[i + 1]
-                ops.append(
-                    PluginOp(kind: .leaseKey, key: list.keys[i], rangeEnd: isRange ? list.keys[i + 1] + [0] : []))
-            }
-        }
+        ops += keys.map { PluginOp(kind: .leaseKey, key: $0) }
     }
 
     /// Whether it deletes unknown keys: a revocation of a lease whose keys were not found.

@@ -45,22 +45,22 @@ struct ChangeFinder {
         }
         let hasCompares = ops.contains { $0.kind == .compare }
         var room = Self.maxDeletedKeys
-        var read: [KeyInterval] = []
+        var read = DisjointIntervals()
+        var putKeys: [[UInt8]] = []
         for (position, op) in ops.enumerated() where op.changesKeys && intervals.contains(where: op.touches) {
             guard try runs(op, hasCompares: hasCompares) else { continue }
             if op.rangeEnd.isEmpty {
                 note(op.key, position, isCovered: request.endsLease && op.author == nil)
+                if op.kind == .put { putKeys.append(op.key) }
                 continue
             }
             let range = op.interval
-            for change in found where range.contains(change.key) {
-                note(change.key, position, isCovered: change.isCovered)
+            // It makes no difference which of the client's deletes has ended a key.
+            for key in op.author == nil ? putKeys : found.map(\.key) where range.contains(key) {
+                note(key, position, isCovered: false)
             }
-            for common in intervals.compactMap(range.intersection) {
-                // The loop above has noted the keys of a range that an earlier one contains.
-                if read.contains(where: { $0.joined(with: common) == $0 }) { continue }
-                read.append(common)
-                let keys = try store().allKeys(in: common, limit: room)
+            for part in intervals.compactMap(range.intersection).flatMap({ read.insert($0) }) {
+                let keys = try store().allKeys(in: part, limit: room)
                 room -= keys.count
                 for key in keys { note(key, position, isCovered: true) }
             }
@@ -84,5 +84,27 @@ struct ChangeFinder {
     /// - Parameter hasCompares: if not, the answer needs no read index.
     private func runs(_ op: PluginOp, hasCompares: Bool) throws(TrackedStore.Failure) -> Bool {
         hasCompares && !op.path.isEmpty ? try store().runs(op.path) : !op.isInFailureBranch
+    }
+}
+
+/// The union of intervals.
+private struct DisjointIntervals {
+    /// Ascending.
+    private var intervals: [KeyInterval] = []
+
+    /// - Returns: the parts of the interval that are new.
+    mutating func insert(_ new: KeyInterval) -> [KeyInterval] {
+        let first = intervals.partitionPoint { $0.ends(before: new) }
+        let met = intervals[first...].prefix(while: new.overlaps)
+        var parts = [new]
+        for known in met {
+            var after = parts[parts.count - 1]
+            parts[parts.count - 1].to = known.from
+            guard let end = known.to else { break }
+            after.from = end
+            parts.append(after)
+        }
+        intervals.replaceSubrange(met.indices, with: [met.reduce(new) { $0.joined(with: $1) }])
+        return parts.filter { !$0.isEmpty }
     }
 }

@@ -130,11 +130,11 @@ struct TrackedStore {
     /// The own writes that run and touch an interval. For one key, only the last one counts.
     private func ownWrites(in interval: KeyInterval, isOneKey: Bool) throws(Failure) -> [PluginOp] {
         var found: [PluginOp] = []
-        for position in ((isOneKey ? ownIndex?.positions(of: interval.from) : nil) ?? Array(ownWrites.indices))
-            .reversed()
-        {
-            guard ownWrites[position].touches(interval), try runs(ownWrites[position].path) else { continue }
-            found.append(ownWrites[position])
+        let indexed = isOneKey ? ownIndex?.entries(of: interval.from) : nil
+        for entry in (indexed ?? ownWrites.indices.map { OverlapIndex.Entry(position: $0) }).reversed() {
+            let write = entry.write(in: ownWrites[...])
+            guard write.touches(interval), try runs(write.path) else { continue }
+            found.append(write)
             if isOneKey { break }
         }
         return found.reversed()

@@ -38,8 +38,7 @@ import Testing
                     try await client.withWatch(.prefix("app/k")) { watch in
                         passwords.add(meanwhile)
                         try await root.auth.changePassword(ofUser: "app", to: "new")
-                        await cluster.members[0].kill()
-                        try await cluster.members[0].start()
+                        try await cluster.crashAndRestart()
                         try await eventually { asked.entries.count > 8 }
                         await expectFailure(.unauthenticated) { try await client.get("app/k") }
 
@@ -65,8 +64,7 @@ import Testing
                 ) { _ in
                     passwords.add(nil)
                     try await root.auth.changePassword(ofUser: "app", to: "new")
-                    await cluster.members[0].kill()
-                    try await cluster.members[0].start()
+                    try await cluster.crashAndRestart()
                     try await untilCancelled()
                 }
             }

@@ -91,8 +91,7 @@ import Testing
                 // This ends the user's tokens, and so does a restart.
                 try await root.auth.changePassword(ofUser: "app", to: "app")
                 try await client.put("app/k", "changed")
-                await cluster.members[0].kill()
-                try await cluster.members[0].start()
+                try await cluster.crashAndRestart()
                 try await client.withLock("app/job") { _ in _ = try await client.put("app/k", "restarted") }
                 #expect(
                     try await watch.take(3).filter { $0.hasPrefix("app/k") } == ["app/k=changed", "app/k=restarted"])

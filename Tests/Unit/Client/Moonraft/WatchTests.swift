@@ -25,8 +25,7 @@ import Testing
             try await client.withWatch(.all) { watch in
                 try await client.put("a", "1")
                 #expect(try await watch.take(1) == ["a=1"])
-                await cluster.members[0].kill()
-                try await cluster.members[0].start()
+                try await cluster.crashAndRestart()
                 try await client.put("b", "2")
                 #expect(try await watch.take(1) == ["b=2"])
             }

@@ -39,6 +39,16 @@ import Testing
         #expect(machine.keys(ofLease: 7) == ["ann/lock"])
     }
 
+    /// A member that has restarted must decide like one that has seen the earlier requests.
+    @Test(arguments: [1, 20]) func aUserLosesALeaseThatHasOnlyTheKeysOfScriptsLeft(keys: Int) throws {
+        machine.apply(Command.leaseGrant(id: 7, ttlSeconds: 60, caller: machine.root))
+        for number in 0..<keys { #expect(put(by: "ann", "ann/\(number)", lease: 7) == nil) }
+        #expect(machine.state.mayUse(lease: 7, by: "ann") && !machine.state.mayUse(lease: 7, by: "bob"))
+        machine.delete(Delete("ann/", "ann0"), as: machine.root)
+        #expect(machine.keys(ofLease: 7).count == keys && !machine.state.mayUse(lease: 7, by: "ann"))
+        #expect(try !machine.restarted().state.mayUse(lease: 7, by: "ann"))
+    }
+
     @Test func theRecordOfALeaseDoesNotGrowWithTheKeysOfScripts() {
         var keys = ScriptKeys()
         let changes = (0..<10_000).count { number in

@@ -73,44 +73,29 @@ import Testing
         #expect(machine.state.leaseKeys(2, .keys(atMost: 2)) == nil)
     }
 
-    private func found(_ detail: LeaseKeys.Detail) -> [String]? {
-        machine.state.leaseKeys(1, detail)?.attached.keys.map { String(decoding: $0, as: UTF8.self) }
+    @Test func theFirstAndTheLastKeyFollowTheLease() {
+        machine.grant(1, ttl: 5)
+        func ends() -> [[UInt8]]? { machine.state.leaseKeys(1, .keys(atMost: 2))?.attached.keys }
+        for key in ["b", "c", "d"] { machine.put(key, "", lease: 1) }
+        #expect(ends() == [bytes("b"), bytes("d")])
+        for key in ["a", "e"] { machine.put(key, "", lease: 1) }
+        #expect(ends() == [bytes("a"), bytes("e")])
+        machine.delete("e")
+        #expect(ends() == [bytes("a"), bytes("d")])
     }
 
-    @Test func boundsCoverTheKeysAndAnExactQueryNarrowsThem() {
+    @Test func samplesBeginWithTheSamePrefixesAsTheKeys() throws {
         machine.grant(1, ttl: 5)
-        for key in ["a", "a1", "a2"] { machine.put(key, "", lease: 1) }
-        #expect(found(.bounds) == ["a", "a2"] && found(.count) == [])
-        for key in ["a9", "g"] { machine.put(key, "", lease: 1) }
-        #expect(found(.bounds) == ["a", "a9", "g", "g"])
-        machine.delete("g")
-        #expect(found(.bounds) == ["a", "a9", "g", "g"])
-        #expect(found(.keys(atMost: 2)) == ["a", "a9"] && found(.bounds) == ["a", "a9"])
-        machine.delete("a", "a2")
-        #expect(found(.bounds) == ["a2", "a9"] && machine.state.leaseKeys(1, .count)?.attached.count == 2)
-    }
-
-    @Test(arguments: [false, true]) func noRangeOfALeaseSpansTwoDirectories(isAskedEarly: Bool) throws {
-        machine.grant(1, ttl: 5)
-        let keys = (0..<600).map { "/\(["a", "locks", "services", "z"][$0 % 4])/\($0 * 7919 % 1000)" }
-        for key in keys {
-            machine.put(key, "", lease: 1)
-            if isAskedEarly { _ = found(.bounds) }
+        let prefixes = ["", "/a/", "/a/1", "/a/17", "/b/2", "/c"].map(bytes)
+        func kinds(_ keys: [[UInt8]]) -> Set<[Bool]> { Set(keys.map { key in prefixes.map { key.starts(with: $0) } }) }
+        for step in 0..<900 {
+            let key = "/\(["a", "b", "z"][step % 3])/\(step * 7919 % 31)"
+            if step % 200 < 90 { machine.put(key, "", lease: 1) } else { machine.delete(key) }
+            let keys = machine.keys(ofLease: 1).map(bytes)
+            let samples = try #require(machine.state.leaseKeys(1, .samples(between: KeyBounds(prefixes: prefixes))))
+                .guarded
+            #expect(kinds(samples.keys) == kinds(keys) && samples.count == keys.count && samples.keys.count <= 11)
         }
-        let bounds = try #require(found(.bounds))
-        let ranges = stride(from: 0, to: bounds.count, by: 2).map { bounds[$0]...bounds[$0 + 1] }
-        #expect(ranges.count <= 8 && ranges.allSatisfy { $0.lowerBound.prefix(2) == $0.upperBound.prefix(2) })
-        #expect(keys.allSatisfy { key in ranges.contains { $0.contains(key) } })
-    }
-
-    @Test func directoriesWithOneKeyKeepTheirOwnRanges() throws {
-        machine.grant(1, ttl: 5)
-        for team in ["blue", "green", "red"] { machine.put("/teams/\(team)/key", "", lease: 1) }
-        for name in ["00", "01", "10", "11", "20", "21", "30", "31", "40", "50", "60"] {
-            _ = found(.bounds)
-            machine.put("/locks/\(name)", "", lease: 1)
-        }
-        #expect(try #require(found(.bounds)).count { $0.hasPrefix("/teams/") } == 6)
     }
 
     @Test func leasesAreListedForWhoMayReadAllTheirKeys() {

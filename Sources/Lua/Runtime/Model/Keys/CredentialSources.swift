@@ -9,8 +9,8 @@ final class CredentialSources: Sendable {
     let acceptsCertificates = Atomic(false)
     /// Set by `hook.cluster_roles`.
     let reliesOnRoles = Atomic(false)
-    /// Set by `hook.lease_ranges`.
-    let acceptsLeaseRanges = Atomic(false)
+    /// Set by `hook.lease_prefixes`.
+    let leasePrefixes = Mutex<[[UInt8]]?>(nil)
     private let followed = Mutex([FollowedKeys]())
     /// The issuers of the binding that this one replaces. Files are read again, so that a reload checks them.
     private let inherited: [FollowedKeys]

@@ -55,6 +55,16 @@ func eventually(_ condition: () async throws -> Bool) async throws {
     while try await !condition() { try await Task.sleep(for: .milliseconds(10)) }
 }
 
+extension TestCluster {
+    /// Kills the only member, and starts it again with all acknowledged writes.
+    func crashAndRestart() async throws {
+        // A lone member of etcd before 3.5.5 responds before its log is on disk, so a crash can lose the last write.
+        _ = try await client.leases.grant(ttl: .seconds(60))
+        await members[0].kill()
+        try await members[0].start()
+    }
+}
+
 func untilCancelled() async throws { try await Task.sleep(for: .seconds(3600)) }
 
 /// A list that tasks share.
