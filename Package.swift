@@ -8,7 +8,8 @@ import PackageDescription
 /// What the interface of modules imports. Each module may import these targets too.
 let kitDependencies: [Target.Dependency] = [
     "API", "AdminWire", "Base", "Formats", "MVCC", "Metrics", "Node", "Peering", "PluginHost", "PluginRuntime",
-    "Replica", "Settings", "StateMachine", "TLS", "Threads", "Wire", argumentParser, logging, nio, protobuf,
+    "RPC", "RaftCore", "Replica", "Settings", "Storage", "StateMachine", "TLS", "Threads", "Wire", argumentParser,
+    logging, nio, protobuf,
 ]
 
 /// The features in Sources/Modules. Sources/Programs/moonraft/Modules.swift puts them into the server.
@@ -17,7 +18,6 @@ let modules = [
         "Archive", imports: "CCurl", "CSupport", "CZstd", "Bolt", "Cryptography", "Disk", "KVCodec", "Member",
         "Progress", "RaftCore", "Snapshots", "Storage", "TOML", "Text", "Upgrade", exclude: ["archive.proto"]),
     module("Migration", imports: "CSupport", "Bolt", "Disk", "KVCodec", "Progress", "RaftCore", "Snapshots", "Text"),
-    module("ManagedMembership", imports: "CSupport", "Disk", "Member", "RPC", "RaftCore", "TOML", "Text", nioPosix),
     module("ReplicatedSettings", imports: "APIOptions", "RPC", "TOML", exclude: ["history.proto"]),
     module("Console", imports: "AuditSearch", "RPC", "TOML", exclude: ["console.proto"], embedsFiles: true),
     module("Inspection", imports: "AuditSearch", "AuditView", "KVCodec", "RPC", "Text", exclude: ["auditors.proto"]),
@@ -231,7 +231,7 @@ let tests: [Target] = [
     suite("Lua/Tools", imports: "PluginFixture", "PluginRuntime", "PluginTools", "TOML", "TestBasics", "Text"),
     suite(
         "Modules/Archive", imports: "Archive", "Base", "Cryptography", "Disk", "KVCodec", "MVCC", "ModuleKit", "Node",
-        "NodeFixture", "RaftCore", "Replica", "Server", "Settings", "SettingsFixture", "Snapshots", "StateMachine",
+        "NodeFixture", "RaftCore", "Replica", "Settings", "SettingsFixture", "Snapshots", "StateMachine",
         "Storage", "TOML", "TestBasics", "TestScale", "Text", "Threads", "Wire"),
     suite(
         "Modules/Console", imports: "API", "APIFixture", "APIOptions", "AdminWire", "Base", "Console", "ModuleKit",
@@ -241,7 +241,6 @@ let tests: [Target] = [
         "Modules/Doctor", imports: "API", "APIFixture", "AdminWire", "Base", "Doctor", "Metrics", "ModuleKit", "Node",
         "RPC", "Replica", "Server", "Settings", "TestBasics", "Wire", logging),
     suite("Modules/Inspection", imports: "API", "APIFixture", "AdminWire", "Inspection", "Wire"),
-    suite("Modules/ManagedMembership", imports: "ManagedMembership", "ModuleKit", "Settings", "SettingsFixture"),
     suite(
         "Modules/Migration", imports: "API", "APIFixture", "AdminWire", "Base", "KVCodec", "MVCC", "Migration",
         "ModuleKit", "PluginFixture", "PluginRuntime", "Settings", "SettingsFixture", "Snapshots", "StateMachine",

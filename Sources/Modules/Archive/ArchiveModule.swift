@@ -4,7 +4,6 @@ import MoonraftAdminWire
 import MoonraftBase
 import MoonraftMetrics
 import MoonraftModuleKit
-import MoonraftNode
 import MoonraftSettings
 import MoonraftThreads
 import Synchronization
@@ -22,6 +21,7 @@ package final class ArchiveModule: Module {
 
     package static var settings: [any SettingsSection] { [BackupSection()] }
     package static var commands: [any ParsableCommand.Type] { [BackupCommand.self] }
+    package static var initPart: (any InitPart.Type)? { BackupInit.self }
     package static var checks: [Topic] { [.backups] }
 
     private let member: MemberHandle
@@ -70,7 +70,7 @@ package final class ArchiveModule: Module {
             next.archiver = try configuration.openArchive().map { [member] options, store in
                 // The event comes later. A member that has caught up must neither delete nor write by older settings.
                 Archiver(
-                    options, store: store, node: member.node, view: { BackupView(member) },
+                    options, store: store, member: ArchivedMember(member), view: { BackupView(member) },
                     isOutdated: { member.settings.configuration.backup != backup })
             }
         } catch {
@@ -151,4 +151,21 @@ extension Metric {
         "moonraft_backup_max_age_seconds", "The age of the newest restorable point beyond which the archive is late.")
     static let backupFailing = gauge(
         "moonraft_backup_failing", "1 if this member's last attempt to write the archive has failed.")
+}
+
+/// The abilities that the archive needs.
+struct ArchivedMember: Sendable {
+    let status: MemberStatus
+    let records: MemberRecords
+    let events: MemberEvents
+    let log: MemberLog
+    let snapshots: MemberSnapshots
+}
+
+extension ArchivedMember {
+    init(_ member: MemberHandle) {
+        self.init(
+            status: member.status, records: member.records, events: member.events, log: member.log,
+            snapshots: member.snapshots)
+    }
 }

@@ -8,7 +8,7 @@ import MoonraftBase
 import MoonraftBolt
 import MoonraftCryptography
 import MoonraftMember
-import MoonraftNode
+import MoonraftModuleKit
 import MoonraftProgress
 import MoonraftSettings
 import MoonraftSnapshots
@@ -59,13 +59,13 @@ struct ArchiveOptions: ParsableArguments {
         }
         settings.backup.directory = location.text
         var options = ArchiveReader.Options { message in Leftovers.removeAll { fail(message) } }
-        options.node = NodeOptions(settings)
+        options.storage = StorageOptions(settings)
         options.progress = steps?.move
         options.wallClock = secondsSince1970
         options.retries.maxWait = wait.value
         options.retries.onWait = { warn("waiting for the archive: \($0)") }
         if skipsDamagedBases { options.onSkippedBase = { warn("warning: starting from an older base backup: \($0)") } }
-        let beside = URL(fileURLWithPath: options.node.dataDirectory).standardized.deletingLastPathComponent().path
+        let beside = URL(fileURLWithPath: options.storage.dataDirectory).standardized.deletingLastPathComponent().path
         options.scratchParent = reading?.scratchDir ?? (makesDataDirectory && access(beside, W_OK) == 0 ? beside : nil)
         options.identities = try reading?.identities() ?? []
         options.timelineID = try history.map { text in
@@ -248,7 +248,7 @@ struct BackupRestoreCommand: ParsableCommand {
         let source = "\(location) at \(reached),"
         guard let output else {
             let database = try state.checkedDatabase()
-            var restore = SnapshotRestore(database.path, NodeOptions(settings))
+            var restore = SnapshotRestore(database.path, settings)
             restore.checked = database
             return try revisions.run(restore, shownAs: source, settings)
         }
@@ -269,9 +269,8 @@ struct BackupRestoreCommand: ParsableCommand {
         }
         guard format == nil else { throw ConfigurationError(message: "--format needs --output") }
         try revisions.check(settings)
-        let options = NodeOptions(settings)
-        try SnapshotRestore.checkTarget(options.dataDirectory)
-        guard options.initialMembers.count <= 1 else {
+        try SnapshotRestore.checkTarget(settings.member.dataDirectory)
+        guard settings.initialMembers.count <= 1 else {
             // Each run could read another end of the archive.
             throw ConfigurationError(
                 message: "the members of a cluster must start from the same file. Make it once with --output, and run "

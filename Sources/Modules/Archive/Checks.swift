@@ -104,3 +104,5 @@ extension [Moonraftpb_MemberDiagnosis] {
         return when(age > limit, Symptom("\(subject) is \(Quantity.period(age)) old.", members: []))
     }
 }
+
+extension Condition { fileprivate static var backupFails: Self { Self(.cluster) } }

@@ -1,6 +1,6 @@
 // The log lines of the archive. `make docs` copies their meanings into docs/generated/log-messages.md.
 
-import MoonraftReplica
+import MoonraftModuleKit
 
 extension NodeLogEvent {
     /// - Parameter removed: how many old backups were deleted.

@@ -35,14 +35,14 @@ final class ConsoleFeed: Sendable {
     }
 
     private func run() {
-        var statistics = StatisticsSampler(member.api.metrics)
+        var statistics = StatisticsSampler(member.metrics)
         let activity = ConsoleActivity(policy: member.plugins)
         var sampledAt = Instant.distantPast
         while !isStopping.load(ordering: .acquiring) {
-            let hasOtherLeader = statistics.message.leader != member.node.status.leader.load(ordering: .relaxed)
+            let hasOtherLeader = statistics.message.leader != member.status.leader.rawValue
             let isDue = hasOtherLeader || Instant.now - sampledAt >= Self.interval
             if isDue {
-                let loops = member.api.metrics.sampleLoops { _ in }
+                let loops = member.metrics.sampleLoops { _ in }
                 sampledAt = .now
                 statistics.update(loops.map(\.statistics), now: sampledAt)
                 viewers.deliver(.statistics, toNew: false) { statistics.message.encoded }

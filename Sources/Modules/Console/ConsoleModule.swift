@@ -43,9 +43,14 @@ private struct ConsoleSection: ResolvingSection {
     }
 }
 
+private struct ConsoleInit: InitPart {
+    func add(to plan: inout ClusterPlan) { plan.tables.append("[clients]\nconsole = true") }
+}
+
 /// The web console: its pages, and the calls that they need beyond etcd's API.
 package final class ConsoleModule: Module {
     package static let settings: [any SettingsSection] = [ConsoleSection()]
+    package static let initPart: (any InitPart.Type)? = ConsoleInit.self
 
     private let member: MemberHandle
     /// Nil while the console is switched off.
@@ -61,9 +66,9 @@ package final class ConsoleModule: Module {
         return [
             .stream(.consoleFigures) { ConsoleCall($0, viewers, .consoleFigures) },
             .stream(.consoleActivity) { ConsoleCall($0, viewers, .consoleActivity) },
-            .unary(.consoleViewer) { request, message in
+            .unary(.consoleViewer) { [member] request, message in
                 guard viewers != nil else { throw RPCStatus.consoleIsOff }
-                ConsoleViewer.serve(request, message)
+                ConsoleViewer.serve(request, message, member.status)
             },
         ]
     }

@@ -1,5 +1,6 @@
 import FoundationEssentials
 import MoonraftAPI
+import MoonraftModuleKit
 import MoonraftPluginRuntime
 import MoonraftRPC
 import MoonraftStateMachine
@@ -65,7 +66,7 @@ final class ConsoleViewers: Sendable {
 
 /// `Console.Viewer`: what the caller may see. The console then makes no call that is sure to be denied.
 enum ConsoleViewer {
-    static func serve(_ request: Request, _ message: UnsafeRawBufferPointer) {
+    static func serve(_ request: Request, _ message: UnsafeRawBufferPointer, _ status: MemberStatus) {
         request.admit(.consoleViewer, message) { request, _ in
             func ranges(_ access: Access) -> [Moonraftpb_ConsoleRange] {
                 (request.user?.permissions.ranges(access) ?? [([0], [0])]).map { range in
@@ -77,7 +78,7 @@ enum ConsoleViewer {
             }
             var response = Moonraftpb_ConsoleViewerResponse()
             response.readable = ranges(.read)
-            response.readOnly = request.context.status.serving == .readOnly
+            response.readOnly = status.serving == .readOnly
             response.writable = response.readOnly ? [] : ranges(.write)
             let readable = response.readable.map { (key: Array($0.key), end: Array($0.rangeEnd)) }
             response.secretPrefixes = (request.path.gate?.secrets.prefixes ?? [])

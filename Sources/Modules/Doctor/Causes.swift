@@ -49,8 +49,14 @@ extension [Moonraftpb_Finding] {
 }
 
 extension Condition {
-    /// Its name in a finding: `delay`, or `pluginFails:quota`.
-    func token(of party: String) -> String { scope == .party ? "\(rawValue):\(party)" : rawValue }
+    /// Its name in a finding: `delay`, `@slowDisk` if it concerns one member, or `pluginFails:quota`.
+    func token(of party: String) -> String {
+        switch scope {
+        case .cluster: name
+        case .member: "@\(name)"
+        case .party: "\(name):\(party)"
+        }
+    }
 }
 
 extension Moonraftpb_Finding {
@@ -91,7 +97,7 @@ extension Moonraftpb_Finding {
     fileprivate func explains(_ effect: Self) -> Bool {
         guard !isOver || effect.isOver else { return false }
         return Set(leadsTo).intersection(effect.followsFrom).contains { token in
-            Condition(rawValue: token)?.scope != .member || members.isEmpty
+            !token.hasPrefix("@") || members.isEmpty
                 || !Set(members).isDisjoint(with: effect.members)
         }
     }

@@ -5,10 +5,8 @@ import MoonraftAdminWire
 import MoonraftBase
 import MoonraftMetrics
 import MoonraftModuleKit
-import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
-import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftThreads
 import MoonraftWire
@@ -66,7 +64,7 @@ struct DiagnosisService {
                 : Moonraftpb_DiagnoseResponse(reports: reports, table: shared.table)
             // Another member knows newer users, so the password may have been changed.
             let revisions = all.compactMap { $0.value?.member.gauges[Metric.authRevision.name] }
-            if session != nil, revisions.contains(where: { $0 > Double(context.node.auth.revision) }) {
+            if session != nil, revisions.contains(where: { $0 > Double(shared.member.store.auth.revision) }) {
                 return request.reject(.usersAreOutdated)
             }
             response.header = context.generatedHeader()
@@ -122,7 +120,7 @@ struct DiagnosisService {
                 case .success(let proof):
                     let text =
                         "\(wanted.name.debugDescription) at \(request.call.peer) has signed in without a quorum, for diagnostics"
-                    context.node.report(.note(.warning, text))
+                    shared.member.events.log(.note(.warning, text))
                     respond(to: request, wanted.request, session: sessions.begin(proof))
                 case .failure(let status):
                     // The log limits its lines for each name, so a caller must not be able to make names up.
@@ -149,9 +147,9 @@ struct DiagnosisService {
 
     /// Whether this member can confirm no read, or commit no write. A login needs both.
     private func lacksQuorum(_ body: @escaping (Bool) -> Void) {
-        if context.status.serving.level == .nothing { return body(true) }
+        if shared.member.status.serving.level == .nothing { return body(true) }
         if context.isReadable(serializable: false) { return isLogStuck(body) }
-        guard context.status.hasLeader else { return body(true) }
+        guard shared.member.status.hasLeader else { return body(true) }
         context.whenReadIndexIsApplied(timeout: context.options.leaderWait) { error in
             error == nil || error == .tooManyRequests ? isLogStuck(body) : body(true)
         }
@@ -159,12 +157,12 @@ struct DiagnosisService {
 
     /// Members whose disks hang still confirm reads.
     private func isLogStuck(_ body: @escaping (Bool) -> Void) {
-        let status = context.status
-        guard status.statistics.pendingProposals.load(ordering: .relaxed) > 0 else { return body(false) }
-        let applied = status.appliedIndex.load(ordering: .relaxed)
+        let status = shared.member.status
+        guard status.hasPendingProposals else { return body(false) }
+        let applied = status.appliedIndex
         context.loop.eventLoop.assumeIsolated().scheduleTask(in: context.options.leaderWait) { [loop = context.loop] in
-            let isWaiting = status.statistics.pendingProposals.load(ordering: .relaxed) > 0
-            loop.batch { body(isWaiting && status.appliedIndex.load(ordering: .relaxed) == applied) }
+            let isWaiting = status.hasPendingProposals
+            loop.batch { body(isWaiting && status.appliedIndex == applied) }
         }
     }
 
@@ -185,7 +183,7 @@ struct DiagnosisService {
         of login: Moonraftpb_EmergencyDiagnoseRequest, _ request: Request,
         _ done: @escaping (Result<EmergencySessions.Proof, RPCStatus>) -> Void
     ) {
-        let auth = context.node.auth
+        let auth = shared.member.store.auth
         let name = AuthName(login.name)
         func asUser(_ caller: Caller, _ identity: PluginIdentity? = nil) -> Result<EmergencySessions.Proof, RPCStatus> {
             let proof = EmergencySessions.Proof.user(caller, identity: identity)
@@ -213,7 +211,7 @@ struct DiagnosisService {
             }
         }
         guard auth.isEnabled else { return askPlugins(else: .authNotEnabled) }
-        shared.member.api.passwords.check(login.password, of: name, in: auth, for: request.call) { result in
+        shared.member.passwords.check(login.password, of: name, in: auth, for: request.call) { result in
             switch result {
             case .success(true): done(asUser(Caller(user: name, revision: auth.revision)))
             case .success where auth.users[name]?.hasPassword == true: done(.failure(.authenticationFailed))

@@ -4,7 +4,6 @@ import MoonraftAdminWire
 import MoonraftBase
 import MoonraftMetrics
 import MoonraftModuleKit
-import MoonraftNode
 import MoonraftThreads
 import SwiftProtobuf
 
@@ -44,7 +43,7 @@ package final class DoctorModule: Module {
     package init(_ member: MemberHandle) {
         let table = CheckTable(adding: member.checks)
         self.member = member
-        events = EventFile(member.node, logger: member.logger)
+        events = EventFile(member.status, logger: member.logger)
         monitor = Monitor(member, events.annotations, table)
         diagnoses = DiagnosisService.Shared(member, table)
         // Before the node runs, because a sole voter is elected at once. A lost event only leaves a chart unexplained.
@@ -73,7 +72,9 @@ package final class DoctorModule: Module {
         ]
     }
 
-    package func attach(to loop: LoopContext) { loop.loop.outcomes = OutcomeCounter(observing: loop) }
+    package func attach(to loop: LoopContext) {
+        loop.loop.outcomes = OutcomeCounter(observing: loop, member.store.keys)
+    }
 
     package func writeMetrics(to out: inout Exposition) { monitor.writeMetrics(to: &out) }
 
@@ -94,15 +95,15 @@ package final class DoctorModule: Module {
         }
     }
 
-    package static func startFailed(because reason: String, _ node: Node, _ logger: Logger) {
-        let events = EventFile(node, logger: logger)
+    package static func startFailed(because reason: String, _ member: MemberStatus, _ logger: Logger) {
+        let events = EventFile(member, logger: logger)
         events.open()
         events.close(.failure(reason), atMost: 1_000)
     }
 
     /// Tells the others that this member stops on purpose. Only their diagnoses use that, so it waits just a moment.
     private func announceShutdown() {
-        guard let responses = member.peers.queryAll(Self.shutdown.encode(.init(member.node.memberID.rawValue))) else {
+        guard let responses = member.peers.queryAll(Self.shutdown.encode(.init(member.status.id.rawValue))) else {
             return
         }
         let done = Mailbox<Void>(capacity: 1)

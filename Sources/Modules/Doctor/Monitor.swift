@@ -4,7 +4,6 @@ import MoonraftBase
 import MoonraftDisk
 import MoonraftMetrics
 import MoonraftModuleKit
-import MoonraftNode
 import MoonraftPeering
 import MoonraftRPC
 import MoonraftSettings
@@ -34,8 +33,7 @@ final class Monitor: Sendable {
     private let annotations: AnnotationLog
     private let table: CheckTable
     private let fingerprints: Fingerprints
-    private var node: Node { member.node }
-    private var collector: MetricsCollector { member.api.metrics }
+    private var collector: MetricsCollector { member.metrics }
     /// Nil only wakes the thread.
     private let queries = Mailbox<Query?>(capacity: maxQueries)
     private let isStopping = Atomic(false)
@@ -97,7 +95,7 @@ final class Monitor: Sendable {
         var loops: [LoopStatistics] = []
         var waiting: [Query?] = []
         while !isStopping.load(ordering: .acquiring) {
-            let hasOtherLeader = statistics.message.leader != node.status.leader.load(ordering: .relaxed)
+            let hasOtherLeader = statistics.message.leader != member.status.leader.rawValue
             if hasOtherLeader || Instant.now - sampledAt >= (waiting.isEmpty ? Self.interval : Self.maxAge) {
                 let sample: MemberSample
                 (sample, loops) = self.sample()
@@ -107,7 +105,7 @@ final class Monitor: Sendable {
             }
             if sampledAt - checkedAt >= Self.checkInterval {
                 checkedAt = sampledAt
-                record.contendedLocks = node.contendedLocks()
+                record.contendedLocks = member.contendedLocks()
                 let failing = Set(record.findings.map(\.check))
                 let uses = record.resources
                 metrics.withLock {
@@ -127,10 +125,10 @@ final class Monitor: Sendable {
     }
 
     private func sample() -> (MemberSample, [LoopStatistics]) {
-        let expired = node.status.expiredLeases.withLock { exchange(&$0, with: []) }
+        let expired = member.store.takeExpiredLeases()
         let loops = collector.sampleLoops { LoopObservations(takingFrom: $0, expiredLeases: expired) }
         let observations = loops.compactMap(\.more)
-        let disk = DiskSpace.usage(node.options.dataDirectory)
+        let disk = DiskSpace.usage(member.status.dataDirectory)
         let processorLimit = ControlGroup().processorLimit
         let anonymousBytes = ControlGroup().anonymousBytes
         metrics.withLock {
@@ -169,7 +167,7 @@ final class Monitor: Sendable {
         if let notice = DebugBuild.notice { report.member.notes.append(notice) }
         report.member.state = statistics.message
         report.member.links = member.peers.counters.map { Moonraftpb_Link($0) }
-        report.member.fingerprints = fingerprints.all(plugins: member.api.pluginAgreement.own)
+        report.member.fingerprints = fingerprints.all(plugins: member.pluginAgreement.own)
         let settings = settingsInUse
         report.member.settings = settings.compared
         if request.bundle {
@@ -274,4 +272,24 @@ extension Metric {
         "moonraft_cpu_throttled_periods_total", "Periods in which the cgroup has reached its limit.")
     static let resourceNearLimit = gauge(
         "moonraft_resource_near_limit", "Whether `moonctl doctor` finds the resource near its limit.")
+}
+
+extension MemberHandle {
+    /// The search for contended locks repeats all day, so it must stay cheap.
+    private static let maxSearchedLeases = 10_000
+    private static let maxKeysOfSearchedLease = 100
+    private static let maxContendedLocks = 100
+    private static let searchTimeout = Duration.milliseconds(500)
+
+    /// The locks with the most waiters. It is empty unless this member leads, and it blocks.
+    func contendedLocks() -> [Moonraftpb_Holding] {
+        guard status.isLeader,
+            let leases = store.waitForLeases(atMost: Self.maxSearchedLeases, timeout: Self.searchTimeout)
+        else { return [] }
+        let times = store.times
+        return LockQueue.all(in: leases, store.keys, maxKeys: Self.maxKeysOfSearchedLease)
+            .filter { !$0.holder.isElection && !$0.waiters.isEmpty }
+            .sorted(by: LockQueue.precedes).prefix(Self.maxContendedLocks)
+            .map { $0.holding(times, now: secondsSince1970()) { Moonraftpb_Holding($0) } }
+    }
 }

@@ -45,8 +45,8 @@ struct AuditService: Sendable {
                     query, limit: wanted.requestLimit, since: since,
                     gaps: gaps.filter { withoutEnd.lacks($0, since: since) })
             else { return respond(request, response) }
-            member.api.rangeThread.read(request.context, for: request.call.flow) { [node = member.node] _, reader in
-                history.search(node, set, reader: reader)
+            member.store.rangeThread.read(request.context, for: request.call.flow) { [store = member.store] _, reader in
+                history.search(store, set, reader: reader)
             } then: { result in
                 let found = (try? result.get()) ?? HistoryAudit.Found()
                 var late = member.problem("there was no time to search the history; narrow the search with a time")
@@ -130,7 +130,7 @@ struct AuditService: Sendable {
             if wanted.failures {
                 $0.failures = member.plugins?.failures.latest(of: AuditQuery.id(in: wanted.requestID)) ?? []
             } else {
-                $0.plugins = [member.node.options.name: member.plugins?.listJSON ?? "[]"]
+                $0.plugins = [member.status.name: member.plugins?.listJSON ?? "[]"]
             }
         }
     }
@@ -166,7 +166,7 @@ struct AuditService: Sendable {
     }
 
     private func problems(_ gaps: [(sink: String, gap: AuditGap)], in directory: String) -> [Moonraftpb_MemberProblem] {
-        let own = Stored_Auditors(member)[member.node.memberID] ?? .init()
+        let own = Stored_Auditors(member)[member.status.id] ?? .init()
         var gaps = gaps
         // The files cannot show this if they have no hash chain, or if it has begun again in an emptied directory.
         if !own.firstRecord.isEmpty, !gaps.contains(where: \.gap.since.isEmpty) {
@@ -194,7 +194,7 @@ extension MemberHandle {
     /// For a report that has a result all the same.
     func problem(_ message: String) -> Moonraftpb_MemberProblem {
         .with {
-            $0.member = node.options.name
+            $0.member = status.name
             $0.message = message
         }
     }

@@ -39,11 +39,11 @@ final class AuditorRegistration: Sendable {
     }
 
     private func update() {
-        guard member.node.status.hasLeader, let plugins = member.plugins else { return }
-        let record = member.record(Stored_Auditors.recordName)
+        guard member.status.hasLeader, let plugins = member.plugins else { return }
+        let record = member.records[Stored_Auditors.recordName]
         let stored = Stored_Auditors(member)
         let members = member.peers.members
-        guard let own = members.first(where: { $0.id == member.node.memberID }) else { return }
+        guard let own = members.first(where: { $0.id == member.status.id }) else { return }
         let now = Timestamp.rfc3339(timeSince1970().inSeconds) ?? ""
         var next = stored
         // A backup has no audit files, and its members may have written their first record just before it.
@@ -54,7 +54,7 @@ final class AuditorRegistration: Sendable {
         let auditors = set.chain(.audit).map { set.plugins[$0] }
         if !auditors.isEmpty {
             next.update(own.id, now: now) { entry in
-                entry.name = member.node.options.name
+                entry.name = member.status.name
                 entry.place = plugins.sinkDirectory + (own.peerURLs.first.map { " on the machine of \($0)" } ?? "")
                 entry.sinks = auditors.flatMap { plugin in
                     plugin.shared.deliveries.filter { !$0.isVolatile }.map { "\(plugin.id)/\($0.name)" }
@@ -64,10 +64,10 @@ final class AuditorRegistration: Sendable {
                 }
             }
         }
-        if member.node.status.leader.load(ordering: .relaxed) == own.id.rawValue {
+        if member.status.isLeader {
             next.noteDepartures(members: members.map(\.id), now: now)
         }
-        if next != stored { member.compareAndSwap(record, to: next.encoded) }
+        if next != stored { member.records.compareAndSwap(record, to: next.encoded) }
     }
 }
 
@@ -76,7 +76,9 @@ extension Stored_Auditors {
     /// Beyond this number, the oldest former members are forgotten.
     static let maxEntries = 128
 
-    init(_ member: MemberHandle) { self = (try? Self(serializedBytes: member.record(Self.recordName).value)) ?? Self() }
+    init(_ member: MemberHandle) {
+        self = (try? Self(serializedBytes: member.records[Self.recordName].value)) ?? Self()
+    }
 
     subscript(id: MemberID) -> Entry? { entries.first { $0.id == id.rawValue } }
 

@@ -3,6 +3,7 @@
 import MoonraftAPI
 import MoonraftAdminWire
 import MoonraftBase
+import MoonraftModuleKit
 import MoonraftPluginHost
 import MoonraftPluginRuntime
 import MoonraftRPC
@@ -16,6 +17,10 @@ final class EvalService: Sendable {
         .permissionDenied, "moonraft: an evaluation can read every key, and a plugin denies this caller a snapshot")
 
     private let isBusy = Atomic(false)
+
+    private let store: MemberStore
+
+    init(_ store: MemberStore) { self.store = store }
 
     func serve(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let source = (try decodeMessage(message) as Moonraftpb_EvalRequest).source
@@ -59,8 +64,8 @@ final class EvalService: Sendable {
             case .success(let evaluation): Self.respond(to: request, with: evaluation)
             }
         }
-        OwnedThread(name: "eval") { [self, node = request.context.node] in
-            let result = Result { try LuaEvaluation(source, on: try PolicyStoreView(node), beside: set) }
+        OwnedThread(name: "eval") { [self] in
+            let result = Result { try LuaEvaluation(source, on: try store.makeView(), beside: set) }
             isBusy.store(false, ordering: .relaxed)
             loop.eventLoop.execute { loop.batch { respond.body(result) } }
         }.detach()

@@ -2,7 +2,7 @@ import MoonraftAdminWire
 import MoonraftAuditSearch
 import MoonraftBase
 import MoonraftMVCC
-import MoonraftNode
+import MoonraftModuleKit
 import MoonraftPluginHost
 import MoonraftPluginRuntime
 import MoonraftText
@@ -45,18 +45,18 @@ struct HistoryAudit: Sendable {
         if self.gaps.isEmpty || query.address != nil || query.isRejected || query.plugin != nil { return nil }
     }
 
-    func search(_ node: Node, _ set: PluginSet, reader: LMDBRecordReader) -> Found {
+    func search(_ store: MemberStore, _ set: PluginSet, reader: LMDBRecordReader) -> Found {
         var found = Found()
         guard let lines = RecordLines(set) else { return found }
         let deadline = Instant.now + Self.timeout
-        let source = RebuiltRecords(node, set, reader: reader)
+        let source = store.rebuiltRecords(for: set, reader: reader)
         let search = AuditSearch(query)
         let revisions = source.times.revisions(
             since: (gaps.map(\.times.lowerBound).min() ?? 0) / 1_000_000,
             until: (gaps.map(\.times.upperBound).max() ?? 0) / 1_000_000 + 1)
-        var last = min(revisions.upperBound - 1, node.store.currentRevision)
+        var last = min(revisions.upperBound - 1, store.keys.currentRevision)
         // A compaction or a damaged record ends the search. The gap is reported in any case.
-        while case let first = max(revisions.lowerBound, node.store.compactRevision, last - Self.windowRevisions, 1),
+        while case let first = max(revisions.lowerBound, store.keys.compactRevision, last - Self.windowRevisions, 1),
             first <= last, let window = try? matches(in: first...last, source, lines, search)
         {
             found.lines += window.reversed()

@@ -5,7 +5,6 @@ import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftModuleKit
-import MoonraftNode
 import MoonraftRPC
 import MoonraftStateMachine
 import MoonraftThreads
@@ -20,7 +19,6 @@ struct HoldingsReporter: Sendable {
     private static let ended = RPCStatus(.aborted, "moonraft: an administrator has ended this watcher")
 
     let member: MemberHandle
-    private var node: Node { member.node }
 
     func list(_ request: Moonraftpb_HoldingsRequest) throws -> Moonraftpb_HoldingsResponse {
         if request.isReplicated { return try listLeased(request) }
@@ -46,7 +44,7 @@ struct HoldingsReporter: Sendable {
     }
 
     private func onEachLoop<Value: Sendable>(_ body: @escaping @Sendable (APILoop) -> Value?) -> [Value] {
-        member.api.metrics.sampleLoops { $0.api.flatMap(body) }.compactMap(\.more)
+        member.metrics.sampleLoops { $0.api.flatMap(body) }.compactMap(\.more)
     }
 
     private static func seconds(since time: NIODeadline) -> Int64 { (.now() - time).nanoseconds / 1_000_000_000 }
@@ -65,7 +63,7 @@ struct HoldingsReporter: Sendable {
         row.id = String(connection.id, radix: 16)
         row.user = connection.user ?? ""
         row.address = "\(connection.peer)"
-        row.member = node.options.name
+        row.member = member.status.name
         row.ageSeconds = Self.seconds(since: connection.acceptedAt)
         row.idleSeconds = Self.seconds(since: connection.lastReadAt)
         row.calls = UInt64(connection.openCalls)
@@ -92,7 +90,7 @@ struct HoldingsReporter: Sendable {
         row.id = Self.id(of: watcher)
         row.user = watcher.user ?? ""
         row.address = watcher.peer
-        row.member = node.options.name
+        row.member = member.status.name
         if let range = watcher.range {
             row.key = Data(range.key.prefix(Self.maxKeyBytes))
             row.rangeEnd = Data(range.rangeEnd.prefix(Self.maxKeyBytes))
@@ -105,13 +103,13 @@ struct HoldingsReporter: Sendable {
 
     /// The selection and the order follow from replicated state alone, so that all members describe the same rows.
     private func listLeased(_ request: Moonraftpb_HoldingsRequest) throws -> Moonraftpb_HoldingsResponse {
-        guard let leases = node.waitForLeases(atMost: Self.maxLeases, timeout: Self.replicaTimeout) else {
+        guard let leases = member.store.waitForLeases(atMost: Self.maxLeases, timeout: Self.replicaTimeout) else {
             throw QueryProblem("its replica does not respond")
         }
         let uses = onEachLoop { $0.context.leaseUses }
         var report = Moonraftpb_HoldingsResponse()
         report.list = request.kind == .leases ? list(leases, request, uses) : listQueues(leases, request, uses)
-        report.list.fromLeader = node.status.leader.load(ordering: .relaxed) == node.memberID.rawValue
+        report.list.fromLeader = member.status.isLeader
         if !request.user.isEmpty,
             leases.contains(where: { $0.owner.isEmpty && describe($0, uses).user == request.user })
         {
@@ -144,7 +142,7 @@ struct HoldingsReporter: Sendable {
     private func listQueues(_ leases: [LeaseSummary], _ request: Moonraftpb_HoldingsRequest, _ uses: [LeaseUses])
         -> Moonraftpb_HoldingList
     {
-        var queues = LockQueue.all(in: leases, node.store).filter { queue in
+        var queues = LockQueue.all(in: leases, member.store.keys).filter { queue in
             queue.holder.isElection == (request.kind == .elections) && queue.name.starts(with: request.prefix)
                 && request.selects(user: queue.holder.lease.owner, host: "")
         }
@@ -153,7 +151,7 @@ struct HoldingsReporter: Sendable {
         if let named = queues.firstIndex(where: { $0.name.count == request.prefix.count }) {
             queues.insert(queues.remove(at: named), at: 0)
         }
-        let times = node.status.replicated.times.withLock { $0 }
+        let times = member.store.times
         return Moonraftpb_HoldingList(queues, limit: request.rowLimit, client: \.holder.lease.owner) { queue in
             queue.holding(times, now: secondsSince1970()) { describe($0, uses) }
         }
@@ -164,7 +162,7 @@ struct HoldingsReporter: Sendable {
         guard let use = uses.compactMap({ $0[lease.id] }).max(by: { $0.time < $1.time }) else { return row }
         if row.user.isEmpty { row.user = use.user ?? "" }
         row.address = "\(use.peer)"
-        row.member = node.options.name
+        row.member = member.status.name
         row.idleSeconds = Self.seconds(since: use.time)
         return row
     }

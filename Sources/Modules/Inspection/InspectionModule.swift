@@ -67,13 +67,16 @@ package final class InspectionModule: Module {
     private let audit: AuditService
     private let auditor: AuditorRegistration
     private let holdings: HoldingsService
-    private let evaluations = EvalService()
+    private let evaluations: EvalService
+    private let store: MemberStore
 
     package init(_ member: MemberHandle) {
         audit = AuditService(member: member)
         auditor = AuditorRegistration(member)
         keys = KeyService(member)
         holdings = HoldingsService(member: member)
+        evaluations = EvalService(member.store)
+        store = member.store
     }
 
     package func start() { auditor.start() }
@@ -82,7 +85,8 @@ package final class InspectionModule: Module {
     package var routes: [MethodRoute] {
         [
             .unary(.history, keys.history), .unary(.usage, keys.usage), .unary(.auditSearch, audit.search),
-            .unary(.memberPlugins, audit.plugins), .unary(.scan, ScanCall.serve), .unary(.listHoldings, holdings.list),
+            .unary(.memberPlugins, audit.plugins), .unary(.scan) { [store] in try ScanCall.serve($0, $1, store) },
+            .unary(.listHoldings, holdings.list),
             .unary(.endHolding, holdings.end), .unary(.eval, evaluations.serve),
         ]
     }

@@ -20,15 +20,11 @@ final class KeyService: Sendable {
     static let maxMeasurements = 4
     static let maxUsageNodes = 100_000.0
 
-    private let rangeThread: RangeThread
-    private let settings: MemberSettings
+    private let member: MemberHandle
     /// By event loop.
     private let measurements = Mutex([Int: Int]())
 
-    init(_ member: MemberHandle) {
-        rangeThread = member.api.rangeThread
-        settings = member.settings
-    }
+    init(_ member: MemberHandle) { self.member = member }
 
     /// Admits a request as a range without values. `body` gets that range as the plugins have left it.
     private func admitRange(
@@ -66,7 +62,7 @@ final class KeyService: Sendable {
         let wanted: Moonraftpb_HistoryRequest = try decodeMessage(message)
         try admitRange(request, key: Array(wanted.key), rangeEnd: Array(wanted.rangeEnd), isSerializable: false) {
             [self] request, range in
-            let times = request.context.status.replicated.times.withLock { $0 }
+            let times = member.store.times
             if wanted.time > 0 { return respond(request, point(at: wanted.time, times, for: request), about: range) }
             request.path.decide(for: request.call) { [self] in
                 seesAuthors(request)
@@ -82,7 +78,7 @@ final class KeyService: Sendable {
     }
 
     private func seesAuthors(_ request: Request) -> Bool {
-        let authorRoles = Set(settings.configuration[HistorySection()].authorRoles)
+        let authorRoles = Set(member.settings.configuration[HistorySection()].authorRoles)
         if authorRoles.contains("*") || request.isFromAdministrator { return true }
         let identity = try? request.path.gate?.identity(admitted: request.call, request.user).get()
         return !authorRoles.isDisjoint(with: identity?.roles ?? [])
@@ -91,7 +87,7 @@ final class KeyService: Sendable {
     private func run(
         _ search: HistorySearch, _ times: RevisionTimes, for request: Request, about range: Etcdserverpb_RangeRequest
     ) {
-        rangeThread.read(request.context, for: request.call.flow) { store, reader in
+        member.store.rangeThread.read(request.context, for: request.call.flow) { store, reader in
             try search.page(of: store, times, reader: reader)
         } then: { [self] result in
             switch result {
@@ -105,7 +101,7 @@ final class KeyService: Sendable {
 
     /// The revision of a time.
     private func point(at second: Int64, _ times: RevisionTimes, for request: Request) -> Moonraftpb_HistoryResponse {
-        let store = request.context.node.store
+        let store = member.store.keys
         var response = Moonraftpb_HistoryResponse()
         response.header = request.context.generatedHeader()
         response.compactRevision = max(0, store.compactRevision)
@@ -117,7 +113,7 @@ final class KeyService: Sendable {
         } catch {
             response.isAmbiguous = true
         }
-        let table = request.context.status.replicated.timers.withLock { $0 }
+        let table = member.store.timers
         for derivation in request.path.gate?.engine.holder.current.derivations ?? [] {
             for prefix in derivation.prefixes where prefix != derivation.obstacle(in: table, store)?.key {
                 response.derivedPrefixes[String(decoding: prefix, as: UTF8.self)] = derivation.plugin
@@ -159,7 +155,7 @@ final class KeyService: Sendable {
                 request.mayReadValues(Array(range.key), Array(range.rangeEnd))
             } then: { [self] namesObjects in
                 let root = Array(range.key) == key ? prefix : Array(range.key)
-                rangeThread.read(context, for: request.call.flow) { store, reader in
+                member.store.rangeThread.read(context, for: request.call.flow) { store, reader in
                     var tree = UsageTree(
                         prefix: root, separator: wanted.separator.first, depth: depth, limit: limit)
                     store.measure(key: Array(range.key), rangeEnd: Array(range.rangeEnd), into: &tree)
@@ -179,9 +175,9 @@ final class KeyService: Sendable {
     private func completed(_ tree: Moonraftpb_UsageResponse, _ context: LoopContext) -> Moonraftpb_UsageResponse {
         var response = tree
         response.header = context.generatedHeader()
-        response.compactRevision = max(0, context.node.store.compactRevision)
-        response.dbSize = Int64(clamping: context.status.backend.fileBytes.load(ordering: .relaxed))
-        response.dbSizeInUse = Int64(clamping: context.status.backendBytesInUse.load(ordering: .relaxed))
+        response.compactRevision = max(0, member.store.keys.compactRevision)
+        response.dbSize = Int64(clamping: member.status.databaseBytes)
+        response.dbSizeInUse = Int64(clamping: member.status.databaseBytesInUse)
         response.dbSizeQuota = context.options.quotaBytes ?? 0
         return response
     }

@@ -6,9 +6,9 @@ import MoonraftAPI
 import MoonraftAdminWire
 import MoonraftBase
 import MoonraftKVCodec
+import MoonraftModuleKit
 import MoonraftPluginRuntime
 import MoonraftRPC
-import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftWire
 
@@ -21,13 +21,14 @@ final class ScanCall {
 
     private let request: Request
     private let gate: PolicyGate
+    private let store: MemberStore
     private let wanted: Moonraftpb_ScanRequest
     private var response = Moonraftpb_ScanResponse()
     /// The keys whose conditions the state machine still checks, and one for the evaluation itself.
     private var outstanding = 1
     private var failure: RPCStatus?
 
-    static func serve(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
+    static func serve(_ request: Request, _ message: UnsafeRawBufferPointer, _ store: MemberStore) throws {
         let wanted: Moonraftpb_ScanRequest = try decodeMessage(message)
         guard let gate = request.path.gate else { throw RPCStatus.noPlugins }
         request.whenReadable(serializable: false) {
@@ -37,14 +38,15 @@ final class ScanCall {
                 throw RPCStatus(
                     .notFound, "moonraft: no plugin has the id \"\(HookScope.shown(Array(wanted.plugin.utf8)))\"")
             }
-            if wanted.verifyDerived { return try VerifyCall.serve(request, gate, plugin: wanted.plugin) }
-            ScanCall(request, gate, wanted).run()
+            if wanted.verifyDerived { return try VerifyCall.serve(request, gate, store, plugin: wanted.plugin) }
+            ScanCall(request, gate, store, wanted).run()
         }
     }
 
-    private init(_ request: Request, _ gate: PolicyGate, _ wanted: Moonraftpb_ScanRequest) {
+    private init(_ request: Request, _ gate: PolicyGate, _ store: MemberStore, _ wanted: Moonraftpb_ScanRequest) {
         self.request = request
         self.gate = gate
+        self.store = store
         self.wanted = wanted
     }
 
@@ -106,21 +108,18 @@ final class ScanCall {
             lease -= 1
             return SharedLease(id: lease, ttlSeconds: seconds, lifetimeSeconds: seconds)
         }
-        let query = PendingQuery<DryRunResult?>(loopIndex: request.context.loop.index) { [self] response in
+        let entry = command.entry(requiring: preconditions.encoded, origin: .plugin)
+        let isQueued = store.dryRun(entry, for: request) { [self] response in
             switch response {
-            case .success(let result?):
+            case .success(let result):
                 var run = run
                 run.settle(unmet: result.unmet)
                 note(run, about: key)
-            case .failure(let error): failure = RPCStatus(error)
-            case .success(nil): failure = .installingSnapshot
+            case .failure(let status): failure = status
             }
             finishOne()
         }
-        guard request.context.node.dryRun(command.entry(requiring: preconditions.encoded, origin: .plugin), query)
-        else {
-            return failure = .tooManyRequests
-        }
+        guard isQueued else { return failure = .tooManyRequests }
         outstanding += 1
     }
 

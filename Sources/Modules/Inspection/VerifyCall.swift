@@ -4,7 +4,7 @@ import FoundationEssentials
 import MoonraftAPI
 import MoonraftAdminWire
 import MoonraftBase
-import MoonraftNode
+import MoonraftModuleKit
 import MoonraftPluginHost
 import MoonraftPluginRuntime
 import MoonraftRPC
@@ -14,7 +14,7 @@ import MoonraftThreads
 /// A verification reads all sources, so it has a thread of its own.
 enum VerifyCall {
     /// - Parameter plugin: the id of a binding; empty for all.
-    static func serve(_ request: Request, _ gate: PolicyGate, plugin: String) throws(RPCStatus) {
+    static func serve(_ request: Request, _ gate: PolicyGate, _ stored: MemberStore, plugin: String) throws(RPCStatus) {
         let engine = gate.engine
         guard !engine.isVerifying.exchange(true, ordering: .relaxed) else {
             throw RPCStatus(.failedPrecondition, "moonraft: this member is still busy with another verification")
@@ -28,22 +28,24 @@ enum VerifyCall {
                 request.respond(response.encoded)
             }
         }
-        OwnedThread(name: "verify") { [set = gate.plugins.set, node = request.context.node, call = request.call] in
+        OwnedThread(name: "verify") { [set = gate.plugins.set, call = request.call] in
             let derivations = set.derivations.filter { plugin.isEmpty || $0.plugin == plugin }
-            let result = Result { try verify(derivations, of: set, node) { call.hasEnded(by: .now) } }
+            let result = Result { try verify(derivations, of: set, stored) { call.hasEnded(by: .now) } }
             engine.isVerifying.store(false, ordering: .relaxed)
             loop.eventLoop.execute { loop.batch { respond.body(result) } }
         }.detach()
     }
 
-    private static func verify(_ derivations: [Derivation], of set: PluginSet, _ node: Node, isAbandoned: () -> Bool)
+    private static func verify(
+        _ derivations: [Derivation], of set: PluginSet, _ stored: MemberStore, isAbandoned: () -> Bool
+    )
         throws
         -> Moonraftpb_ScanResponse
     {
-        let store = try PolicyStoreView(node)
+        let store = try stored.makeView()
         var response = Moonraftpb_ScanResponse()
         for derivation in derivations {
-            let before = node.status.replicated.timers.withLock { $0 }
+            let before = stored.timers
             let state = derivation.state(in: before)
             guard state == .ready else {
                 throw RPCStatus(
@@ -52,7 +54,7 @@ enum VerifyCall {
                 )
             }
             let report = try TrialRebuild(derivation, on: store).run(set, isAbandoned: isAbandoned)
-            guard node.status.replicated.timers.withLock({ $0[derivation.job] }) == before[derivation.job] else {
+            guard stored.timers[derivation.job] == before[derivation.job] else {
                 throw RPCStatus(.aborted, "moonraft: the state of \(derivation.job) has changed meanwhile; try again")
             }
             response.verifiedPrefixes += derivation.prefixes.map { Data($0) }

@@ -11,7 +11,7 @@ import FoundationEssentials
 import Glibc
 import MoonraftBolt
 import MoonraftDisk
-import MoonraftNode
+import MoonraftModuleKit
 import MoonraftSnapshots
 
 /// Runs before a member opens its data directory.
@@ -26,12 +26,12 @@ struct InPlaceImport {
         let laterEntries: Int
     }
 
-    private let options: NodeOptions
+    private let options: StorageOptions
     private let disk = PosixDisk()
     private var root: String { options.dataDirectory }
     private var staging: String { DataDirectory.staging(in: root) }
 
-    init(_ options: NodeOptions) { self.options = options }
+    init(_ options: StorageOptions) { self.options = options }
 
     /// Imports the data directory if it is one of etcd.
     ///
@@ -61,7 +61,7 @@ struct InPlaceImport {
         let member = try NewMember(state, membership, log, report)
         try? FileManager.default.removeItem(atPath: staging)
         do {
-            try ImportCapacity(report, member)?.check(quota: options.machine.quotaBytes, in: root, options.wal)
+            try ImportCapacity(report, member)?.check(quota: options.quotaBytes, in: root, options.wal)
             try disk.protect([DataDirectory.stagingName], in: root)
             try member.write(to: staging, from: file, bytes: report.totalBytes, options.wal, options.backend)
         } catch {

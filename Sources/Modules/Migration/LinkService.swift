@@ -28,24 +28,22 @@ struct LinkService: Sendable {
     }
 
     private func store(_ wanted: Moonraftpb_LinkRequest, _ request: Request, attempt: Int) {
-        let record = member.record(Moonraftpb_LinkState.recordName)
+        let record = member.records[Moonraftpb_LinkState.recordName]
         let state = Moonraftpb_LinkState(record)
         guard request.linkRun ?? state.run == state.run, let next = state.successor(wanted, now: secondsSince1970())
         else {
             return respond(to: wanted, request)
         }
-        let command = Command.record(replacing: record, with: next.encoded)
-        request.ask(isCostly: false, { member.node.propose(command, waiter: $0) }) { applied in
-            guard let error = applied.result.error else { return respond(to: wanted, request) }
+        member.records.compareAndSwap(record, to: next.encoded, for: request) { error in
+            guard let error else { return respond(to: wanted, request) }
             guard error == .recordOutdated, attempt < Self.maxAttempts else { throw error }
             store(wanted, request, attempt: attempt + 1)
         }
     }
 
     private func respond(to wanted: Moonraftpb_LinkRequest, _ request: Request) {
-        let node = member.node
         let ids = wanted.wantsAllLeases ? nil : wanted.wantedLeases
-        request.ask(isCostly: ids == nil, { node.grantedLeases(ids, limit: Self.maxLeases + 1, $0) }) { granted in
+        member.store.leases(ids, limit: Self.maxLeases + 1, for: request) { granted in
             guard granted.leases.count <= Self.maxLeases else {
                 throw RPCStatus(.failedPrecondition, "moonraft: the cluster has more than \(Self.maxLeases) leases")
             }
@@ -65,8 +63,8 @@ struct LinkService: Sendable {
                     $0.ttl = lease.ttlSeconds
                 }
             }
-            response.keyCount = Int64(node.store.keyCount)
-            response.compactRevision = max(node.store.compactRevision, 0)
+            response.keyCount = Int64(member.store.keys.keyCount)
+            response.compactRevision = max(member.store.keys.compactRevision, 0)
             response.maxRequestBytes = Int64(request.context.options.maxRequestBytes)
             response.maxTxnOps = Int64(request.context.options.maxTxnOps)
             response.plugins = member.plugins?.holder.current.plugins.map(\.id) ?? []
@@ -76,9 +74,9 @@ struct LinkService: Sendable {
 
     /// - Throws: while an import has not brought all users, because anybody can call the method then.
     private func finalAccounts(for request: Request) throws(RPCStatus) -> AuthState {
-        let wasSealed = member.node.store.isSealed
-        let auth = member.node.auth
-        if wasSealed || member.node.store.isSealed { throw RPCStatus(ApplyError.importing) }
+        let wasSealed = member.store.keys.isSealed
+        let auth = member.store.auth
+        if wasSealed || member.store.keys.isSealed { throw RPCStatus(ApplyError.importing) }
         try request.checkRead(.link, UnsafeRawBufferPointer(start: nil, count: 0))
         return auth
     }
@@ -121,7 +119,7 @@ extension Moonraftpb_LinkState {
     /// A link that has stored nothing for longer counts as dead.
     static let maxSilenceSeconds = 3 * storeIntervalSeconds
 
-    init(_ member: MemberHandle) { self.init(member.record(Self.recordName)) }
+    init(_ member: MemberHandle) { self.init(member.records[Self.recordName]) }
 
     /// A record that came with a backup describes the link of another cluster, so it counts as none. Only an etcd that followed
     /// stays in it, until the operator has replaced or abandoned that way back.

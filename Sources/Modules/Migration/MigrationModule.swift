@@ -4,7 +4,6 @@ import MoonraftAdminWire
 import MoonraftBase
 import MoonraftMetrics
 import MoonraftModuleKit
-import MoonraftNode
 import MoonraftSettings
 import MoonraftStateMachine
 import MoonraftThreads
@@ -33,7 +32,7 @@ package final class MigrationModule: Module {
     package static func prepareData(_ settings: LoadedConfiguration, _ logger: Logger) throws {
         let configuration = settings.configuration
         let own = configuration[MigrationSection()]
-        let outcome = try InPlaceImport(NodeOptions(configuration))
+        let outcome = try InPlaceImport(StorageOptions(configuration))
             .run(log: own.etcdLogDirectory, isRequested: own.importsEtcdData) {
                 logger.info(
                     "importing a data directory of etcd", metadata: ["data": "\(configuration.member.dataDirectory)"])
@@ -67,7 +66,7 @@ package final class MigrationModule: Module {
 
     package func writeMetrics(to out: inout Exposition) {
         Moonraftpb_LinkState(member)
-            .writeMetrics(to: &out, revision: member.node.store.currentRevision, now: secondsSince1970())
+            .writeMetrics(to: &out, revision: member.store.keys.currentRevision, now: secondsSince1970())
     }
 
     /// Plugins evaluate it like a snapshot: a user who may export all data may also import it. They do not see the

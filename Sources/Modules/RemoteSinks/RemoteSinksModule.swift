@@ -124,7 +124,7 @@ package final class RemoteSinksModule: Module {
         _ query: Query, ifLate problem: String = "the files of its sinks cannot be read in time",
         _ work: @escaping @Sendable (SinkReporter) -> Moonraftpb_MemberSinks
     ) -> QueryHandler {
-        query.handler(ifLate: problem) { [sinks, name = member.node.options.name] request in
+        query.handler(ifLate: problem) { [sinks, name = member.status.name] request in
             guard let sinks, request.selects(member: name) else { return .init() }
             return work(SinkReporter(sinks: sinks, member: name, request: request))
         }

@@ -1,15 +1,12 @@
 import MoonraftAdminWire
 import MoonraftBase
 import MoonraftModuleKit
-import MoonraftNode
 import MoonraftSettings
 import MoonraftStateMachine
 
 /// What one member responds to the queries of the service. It may block.
 struct SettingsReview {
     let member: MemberHandle
-
-    private var node: Node { member.node }
 
     func show() -> Moonraftpb_MemberSettings {
         let state = member.settings.current
@@ -45,7 +42,7 @@ struct SettingsReview {
             report.problems = new.problems + (request.force ? [] : risks(of: new, after: state.inUse, request))
             for section in member.settings.loaded.table.durabilitySections {
                 try section.tryOut(
-                    new.configuration, after: state.inUse.configuration, clusterID: node.clusterID,
+                    new.configuration, after: state.inUse.configuration, clusterID: member.status.clusterID,
                     mayWrite: mayWrite && report.problems.isEmpty)
             }
         } catch {
@@ -59,10 +56,10 @@ struct SettingsReview {
     {
         var risks = old.risks(
             of: new, named: request.rollback ? [] : Set(request.values.map(\.key)),
-            databaseBytes: Int(clamping: node.status.backendBytesInUse.load(ordering: .relaxed)))
+            databaseBytes: Int(clamping: member.status.databaseBytesInUse))
         let leader = new.configuration.cluster.preferredLeader
         let accepted =
-            member.peers.members.map(\.name) + ["", node.options.name, old.configuration.cluster.preferredLeader]
+            member.peers.members.map(\.name) + ["", member.status.name, old.configuration.cluster.preferredLeader]
         if !accepted.contains(leader) {
             risks.append("cluster.preferred-leader is \"\(leader)\", but no member has this name")
         }

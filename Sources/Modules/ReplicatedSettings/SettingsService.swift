@@ -7,7 +7,6 @@ import MoonraftAPIOptions
 import MoonraftAdminWire
 import MoonraftBase
 import MoonraftModuleKit
-import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
 import MoonraftSettings
@@ -36,7 +35,7 @@ struct SettingsService {
 
     let member: MemberHandle
 
-    private var stored: SettingsHistory { SettingsHistory(member.node.status.replicated.records.withLock { $0 }) }
+    private var stored: SettingsHistory { SettingsHistory(member.records.all) }
 
     var queries: [QueryHandler] {
         let settings = SettingsReview(member: member)

@@ -22,17 +22,19 @@ extension Method {
 package final class SignOnModule: Module {
     package static func extendPlugins(_ extensions: inout PluginExtensions) { extensions.keyIssuer = OpenIDIssuer.self }
 
-    package init(_ member: MemberHandle) {}
+    private let status: MemberStatus
 
-    package var routes: [MethodRoute] { [.unary(.whoAmI) { try WhoAmI.serve($0, $1) }] }
+    package init(_ member: MemberHandle) { status = member.status }
+
+    package var routes: [MethodRoute] { [.unary(.whoAmI) { [status] in try WhoAmI.serve($0, $1, status) }] }
 }
 
 /// `SignOn.WhoAmI`. No `authz` hook decides about the call itself, because a caller without any permission needs it most.
 enum WhoAmI {
-    static func serve(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
+    static func serve(_ request: Request, _ message: UnsafeRawBufferPointer, _ status: MemberStatus) throws {
         let wanted: Moonraftpb_WhoAmIRequest = try decodeMessage(message)
         // An operator must be able to log in without a quorum, to learn what is wrong.
-        let checks: [AdmissionCheck] = request.context.status.hasLeader ? [.current, .plugins] : [.plugins]
+        let checks: [AdmissionCheck] = status.hasLeader ? [.current, .plugins] : [.plugins]
         request.admit(.whoAmI, message, checks: checks + [.credential]) { request, message in
             var request = request
             let caller = identity(of: request)

@@ -1,7 +1,7 @@
 import CMoonraftSupport
 import MoonraftBase
 import MoonraftMetrics
-import MoonraftReplica
+import MoonraftModuleKit
 import MoonraftThreads
 import MoonraftWire
 import Synchronization
@@ -21,7 +21,7 @@ final class TraceExporter: Sendable {
 
     let sampler: Sampler
     private let options: TracingOptions
-    private let report: LogEventHandler
+    private let report: @Sendable (NodeLogEvent) -> Void
     private let traces = Mailbox<Trace>(capacity: maxWaitingTraces)
     private let waiting = Atomic(0)
     private let exportedSpans = Atomic(0)
@@ -32,7 +32,7 @@ final class TraceExporter: Sendable {
     private let wake = Mailbox<Void>(capacity: 1)
     private let thread = Mutex<OwnedThread?>(nil)
 
-    init(_ options: TracingOptions, report: @escaping LogEventHandler) {
+    init(_ options: TracingOptions, report: @escaping @Sendable (NodeLogEvent) -> Void) {
         self.options = options
         self.report = report
         sampler = options.sampler

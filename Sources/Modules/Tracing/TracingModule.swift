@@ -19,7 +19,7 @@ package final class TracingModule: Module {
 
     package init(_ member: MemberHandle) throws {
         let options = try TracingOptions(member.settings.loaded) { member.logger.warning("\($0)") }
-        exporter = options.map { TraceExporter($0, report: member.node.report) }
+        exporter = options.map { TraceExporter($0, report: member.events.log) }
     }
 
     package func attach(to loop: LoopContext) { loop.tracer = exporter.map(LoopTracer.init) }

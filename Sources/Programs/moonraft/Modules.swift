@@ -2,7 +2,6 @@ import MoonraftArchive
 import MoonraftConsole
 import MoonraftDoctor
 import MoonraftInspection
-import MoonraftManagedMembership
 import MoonraftMigration
 import MoonraftModuleKit
 import MoonraftProviders
@@ -21,7 +20,6 @@ package let allModules: [any Module.Type] = [
     SignOnModule.self,
     ProvidersModule.self,
     DoctorModule.self,
-    ManagedMembershipModule.self,
     ReplicatedSettingsModule.self,
     ConsoleModule.self,
 ]

@@ -10,7 +10,7 @@ import NIOCore
 import Synchronization
 
 /// TLS on the client port: certificates, handshake threads and handshake counters.
-package final class ClientTLS: Sendable {
+final class ClientTLS: Sendable {
     let credentials: TLSCredentials
     private let threads: HandshakeThreads
     /// As in etcd, a certificate's common name identifies a user only with `client-cert-auth`.
@@ -21,7 +21,7 @@ package final class ClientTLS: Sendable {
     /// Nil if no client URL needs it.
     ///
     /// - Throws: the error in a file, with the setting that names it.
-    package init?(_ loaded: LoadedConfiguration, threadCount: Int, logger: Logger) throws(ConfigurationError) {
+    init?(_ loaded: LoadedConfiguration, threadCount: Int, logger: Logger) throws(ConfigurationError) {
         guard let credentials = try Self.credentials(loaded, logger) else { return nil }
         self.credentials = credentials
         threads = HandshakeThreads(count: threadCount)
@@ -85,7 +85,7 @@ package final class ClientTLS: Sendable {
         }
     }
 
-    package func stop() { threads.stop() }
+    func stop() { threads.stop() }
 
     func writeMetrics(to out: inout Exposition) {
         let counts = [

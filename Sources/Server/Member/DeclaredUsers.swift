@@ -122,7 +122,8 @@ final class DeclaredUsers {
         guard let declaration = UserOrigins.Declaration(wanted, file: file) else { return [entry] }
         let origins = UserOrigins(record: []).adding(declaration, present: [:])
             .adding(declaration, present: trial.creations)
-        return [try UserOriginService.command(replacing: node.record(UserOrigins.recordName), with: origins), entry]
+        let record = node.record(UserOrigins.recordName)
+        return [Command.record(replacing: record, with: try UserOriginService.value(of: origins)), entry]
     }
 
     private func enablingEntry() throws -> [UInt8] {
@@ -210,9 +211,9 @@ final class UserOriginService: Module {
     /// Room for the name and the version of the record.
     private static let maxRecordBytes = NamedRecords.maxCommandBytes - 64
 
-    private let node: Node
+    private let member: MemberHandle
 
-    init(_ member: MemberHandle) { node = member.node }
+    init(_ member: MemberHandle) { self.member = member }
 
     var routes: [MethodRoute] { [.unary(Self.method) { [self] in try serve($0, $1) }] }
 
@@ -229,28 +230,27 @@ final class UserOriginService: Module {
 
     /// After a race with another call, `moonctl` begins again.
     private func store(_ declaration: UserOrigins.Declaration, _ request: Request) throws {
-        let record = node.record(UserOrigins.recordName)
+        let record = member.records[UserOrigins.recordName]
         let origins = UserOrigins(record: record.value)
-        let present = node.auth.creations
+        let present = member.store.auth.creations
         let leavers = try JSONEncoder().encode(origins.leavers(of: declaration, present: present))
         let response = Google_Protobuf_BytesValue(leavers).encoded
         let next = origins.adding(declaration, present: present)
         // A read-only copy, and a cluster that waits for an import, take no users.
-        let isKept = !declaration.isDryRun && node.status.replicaServing == .yes
+        let isKept = !declaration.isDryRun && member.status.replicaServing == .yes
         if !isKept || next == origins { return request.respond(response) }
-        let command = try Self.command(replacing: record, with: next)
-        request.ask(isCostly: false, { [node] in node.propose(command, waiter: $0) }) { applied in
-            if let error = applied.result.error { throw error }
+        member.records.compareAndSwap(record, to: try Self.value(of: next), for: request) { error in
+            if let error { throw error }
             request.respond(response)
         }
     }
 
-    static func command(replacing record: NamedRecord, with origins: UserOrigins) throws -> [UInt8] {
+    static func value(of origins: UserOrigins) throws -> [UInt8] {
         let value = Array(try JSONEncoder().encode(origins))
         guard value.count <= maxRecordBytes else {
             throw RPCStatus(.unimplemented, "moonraft: the cluster cannot remember the files of so many users")
         }
-        return Command.record(replacing: record, with: value)
+        return value
     }
 }
 

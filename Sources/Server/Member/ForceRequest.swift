@@ -11,13 +11,13 @@ import NIOPosix
 
 /// Decides whether `force-new-cluster` takes effect. A setting tends to stay, and at every start it would drop the members
 /// that were added since. A marker in the data directory therefore says that the present request is used up.
-package struct ForceRequest {
+struct ForceRequest {
     private let loaded: LoadedConfiguration
     private let logger: Logger
     private var settings: NodeConfiguration { loaded.configuration }
     private var marker: String { DataDirectory.forcedMarker(in: settings.member.dataDirectory) }
 
-    package init(_ loaded: LoadedConfiguration, _ logger: Logger) {
+    init(_ loaded: LoadedConfiguration, _ logger: Logger) {
         self.loaded = loaded
         self.logger = logger
     }
@@ -46,10 +46,10 @@ package struct ForceRequest {
 
     private var isUsedUp: Bool { access(marker, F_OK) == 0 }
 
-    package func useUp() throws { try PosixDisk().replaceFile(marker, with: [], syncing: .fileAndDirectory) }
+    func useUp() throws { try PosixDisk().replaceFile(marker, with: [], syncing: .fileAndDirectory) }
 
     /// Follows the file of a running member. A request that meets a working cluster must not wait for the next restart.
-    package func follow(hasLeader: Bool) {
+    func follow(hasLeader: Bool) {
         if !isGiven {
             unlink(marker)
         } else if hasLeader, !isUsedUp, (try? useUp()) != nil {

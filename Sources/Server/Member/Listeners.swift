@@ -7,7 +7,7 @@ import MoonraftText
 import NIOCore
 
 /// Opens the listeners of a setting.
-package enum Listeners {
+enum Listeners {
     /// - Parameter bind: binds one host and port.
     /// - Throws: what failed, with the address and the flag, variable or line of the file that set it.
     private static func start(
@@ -28,7 +28,7 @@ package enum Listeners {
     }
 
     /// Opens the listeners of a server for clients, on TCP and Unix sockets, with TLS and without.
-    package static func serve(
+    static func serve(
         on key: String, _ urls: [EndpointURL], of loaded: LoadedConfiguration, _ server: RPCServer, _ tls: ClientTLS?
     ) throws {
         for url in EndpointURL.listeners(urls) {
@@ -48,7 +48,7 @@ package enum Listeners {
         }
     }
 
-    package static func servePeers(of loaded: LoadedConfiguration, _ transport: PeerTransport) throws {
+    static func servePeers(of loaded: LoadedConfiguration, _ transport: PeerTransport) throws {
         for url in EndpointURL.listeners(loaded.configuration.peers.listen) {
             try start(on: "peers.listen", [url], of: loaded) { host, port in
                 try transport.listen(on: [(host: host, port: port, isSecure: url.isSecure)])

@@ -12,7 +12,7 @@ package struct Moonraft: ParsableCommand {
         abstract: "A distributed key-value store with etcd's API and Lua plugins.",
         usage: "moonraft [--config <file>] [--member <name>] [<settings> ...]\nmoonraft <subcommand>",
         subcommands: [
-            ServeCommand.self, InitCommand.self, NewMemberCommand.self, CertCommand.self, CheckCommand.self,
+            ServeCommand.self, Program.initCommand, NewMemberCommand.self, CertCommand.self, CheckCommand.self,
             ConfigCommand.self,
             PluginCommand.self, AuditCommand.self,
             SnapshotCommand.self,

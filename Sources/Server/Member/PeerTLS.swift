@@ -8,7 +8,7 @@ import MoonraftText
 import NIOCore
 
 /// TLS between members: certificates, their verification rules, and the handshake thread.
-package final class PeerTLS: Sendable {
+final class PeerTLS: Sendable {
     /// Names of one certificate that are resolved to find its address.
     private static let maxResolvedNames = 16
 
@@ -22,7 +22,7 @@ package final class PeerTLS: Sendable {
     private let threads: HandshakeThreads?
 
     /// - Throws: the error in a file, with the setting that names it.
-    package init(_ loaded: LoadedConfiguration, logger: Logger?) throws(ConfigurationError) {
+    init(_ loaded: LoadedConfiguration, logger: Logger?) throws(ConfigurationError) {
         let settings = loaded.configuration
         let files = settings.peerTLS
         let isListening = settings.peers.listen.contains(where: \.isSecure)
@@ -53,7 +53,7 @@ package final class PeerTLS: Sendable {
     /// For metrics.
     var credentials: [TLSCredentials] { [server, client].compactMap { $0 } }
 
-    package func stop() { threads?.stop() }
+    func stop() { threads?.stop() }
 
     /// Encrypts one connection.
     func secure(_ channel: any Channel, _ side: PeerSide) throws -> PeerSecurity {

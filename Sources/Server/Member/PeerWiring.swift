@@ -191,7 +191,7 @@ extension NodeOptions {
 }
 
 extension PeerConfiguration {
-    package init(_ settings: NodeConfiguration, _ tls: PeerTLS) {
+    init(_ settings: NodeConfiguration, _ tls: PeerTLS) {
         self.init()
         makeSecurity = tls.secure
         versionPage = ProductVersion.json
@@ -206,7 +206,7 @@ extension PeerConfiguration {
 }
 
 extension PeerIdentity {
-    package init(_ settings: NodeConfiguration) {
+    init(_ settings: NodeConfiguration) {
         self.init(
             clusterID: 0, memberID: 0, name: settings.member.name,
             peerURLs: settings.peers.advertise.map(\.description),

@@ -129,15 +129,15 @@ final class Reloader: Sendable {
 }
 
 /// Follows the configuration file, so a member can tell what waits for SIGHUP or a restart.
-package struct ConfigurationWatch {
+struct ConfigurationWatch {
     private static let interval: Duration = .seconds(1)
 
     /// The last configuration that was valid.
-    package private(set) var latest: LoadedConfiguration
+    private(set) var latest: LoadedConfiguration
     /// Why the file, as it is now, cannot be loaded.
-    package private(set) var error: (any Error)?
+    private(set) var error: (any Error)?
     /// How often the file has been loaded again.
-    package private(set) var loadCount = 0
+    private(set) var loadCount = 0
     private let flags: CommandLineFlags
     /// The version of the file at the last check; nil before the first.
     private var version: FileStamp?
@@ -149,7 +149,7 @@ package struct ConfigurationWatch {
     }
 
     /// Looks at the file at most once a second.
-    package mutating func update() {
+    mutating func update() {
         let now = Instant.now
         guard let file = latest.file ?? flags.etcdFile, now - checkedAt >= Self.interval else { return }
         checkedAt = now

@@ -26,8 +26,8 @@ import MoonraftUpgrade
 import Synchronization
 
 /// A node and its API server.
-package final class RunningNode {
-    package let node: Node
+final class RunningNode {
+    let node: Node
     private let server: APIServer
     private let logger: Logger
     private let eventLogger: EventLogger
@@ -43,7 +43,7 @@ package final class RunningNode {
     private let peerTLS: PeerTLS
     private let evicted: Eviction
     private let memberSettings: MemberSettings
-    private let membership: (any MembershipManager)?
+    private let membership: ManagedMembership
     private var settingsReporter: SettingsReporter
     /// The `ConfigurationWatch.loadCount` that `memberSettings` has seen.
     private var fileLoadCount = 0
@@ -60,7 +60,7 @@ package final class RunningNode {
 
     /// - Parameter formed: the place of a member without data, if it has waited for one.
     init(
-        _ loaded: LoadedConfiguration, formed: FormedPlace?, membership: (any MembershipManager)?, logger: Logger,
+        _ loaded: LoadedConfiguration, formed: FormedPlace?, membership: ManagedMembership, logger: Logger,
         output: LogOutput, loggedProblems: LoggedProblems,
         eventLogger: EventLogger, failure: FailureNotice,
         fatal: @escaping FatalHandler
@@ -221,9 +221,9 @@ package final class RunningNode {
     }
 
     /// Applies what has changed in the configuration file, in the volumes of plugins and in the other inputs.
-    package func follow(_ watch: inout ConfigurationWatch) {
+    func follow(_ watch: inout ConfigurationWatch) {
         watch.update()
-        membership?.follow(watch, self)
+        membership.follow(watch, self)
         if fileLoadCount != watch.loadCount { takeFile(from: watch, isSignalled: false) }
         settingsReporter.report(memberSettings.current)
         survey?.repeatIfNeeded(memberSettings.configuration)
@@ -243,14 +243,14 @@ package final class RunningNode {
                 "The file is invalid, so the settings stay and a restart would fail: \($0)."
             }
             if isSignalled, watch.error == nil { state.own.reload(from: watch.latest) }
-            membership?.amend(&state)
+            membership.amend(&state)
         }
     }
 
-    package var hasLeader: Bool { peers.lookup().hasLeader }
+    var hasLeader: Bool { peers.lookup().hasLeader }
 
     /// Why this member no longer belongs to its cluster; nil when it does.
-    package var eviction: String? { evicted.reason }
+    var eviction: String? { evicted.reason }
 
     /// Whether the member can serve every request now. Blocks for up to a second.
     func checkReadiness() -> Bool {
@@ -297,7 +297,7 @@ package final class RunningNode {
     /// Loads the settings and the plugins from the file again. If anything is wrong, the old ones stay.
     func reload(_ watch: inout ConfigurationWatch) {
         watch.reload()
-        membership?.follow(watch, self)
+        membership.follow(watch, self)
         takeFile(from: watch, isSignalled: true)
         let hasReported = settingsReporter.report(memberSettings.current, repeats: true)
         if reloader.hasBindings {

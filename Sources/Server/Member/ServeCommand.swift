@@ -61,8 +61,7 @@ struct ServeCommand: ParsableCommand {
                 label: label, level: settings.log.level, format: settings.log.format, output: output)
             return MultiplexLogHandler([writer, loggedProblems.handler])
         }
-        let membership = Program.modules.lazy.compactMap { $0 as? any MembershipModule.Type }.first?.makeManager(
-            loaded, logger)
+        let membership = ManagedMembership(loaded, logger)
         if let notice = DebugBuild.notice { logger.warning("\(notice)") }
         for warning in loaded.warnings { logger.warning("\(warning)") }
         for note in loaded.notes { logger.info("\(note)") }
@@ -87,8 +86,7 @@ struct ServeCommand: ParsableCommand {
         for module in Program.modules { try module.prepareData(loaded, logger) }
         try ForceRequest(loaded, logger).carryOut()
         var watch = ConfigurationWatch(loaded, flags: flags)
-        var place: (loaded: LoadedConfiguration, formed: FormedPlace?)? = (loaded, nil)
-        if let membership { place = try membership.awaitPlace(&watch, signals) { manager.report(.ready) } }
+        var place = try membership.awaitPlace(&watch, signals) { manager.report(.ready) }
         if var wait = JoinWait(loaded, logger) { place = try wait.run(signals) { manager.report(.ready) } }
         guard let place else { return logger.info("stopped") }
         let running: RunningNode
@@ -100,7 +98,7 @@ struct ServeCommand: ParsableCommand {
                 fatal: fatal)
         } catch {
             failure.send("\(error)", isFatal: false)
-            if let error = error as? NodeStartError { try membership?.startFailed(error) }
+            if let error = error as? NodeStartError { try membership.startFailed(error) }
             throw error
         }
         warnOfReaders(settings.member.dataDirectory, logger)
@@ -113,13 +111,13 @@ struct ServeCommand: ParsableCommand {
         logger.info("stopping", metadata: number.map { ["signal": "\($0)"] })
         let isManaged = settings.wantedMembers != nil
         if number != nil || !isManaged { manager.report(.stopping) }
-        membership?.delayStop(of: running, &watch, signals)
+        membership.delayStop(of: running, &watch, signals)
         let cause = running.eviction ?? "it received \(number == SIGINT ? "SIGINT" : "SIGTERM")"
         let lineage = try running.stop(because: cause)
         running.drainOutboxes(signals)
         eventLogger.finish(atMost: 1_000)
         if running.eviction != nil, isManaged {
-            try membership?.memberWasRemoved(from: running.clusterID, lineage: lineage, rejoins: number == nil)
+            try membership.memberWasRemoved(from: running.clusterID, lineage: lineage, rejoins: number == nil)
         }
         logger.info("stopped")
         if let reason = running.eviction, !isManaged { throw Evicted(description: reason) }
@@ -156,4 +154,9 @@ struct ServeCommand: ParsableCommand {
             "other users have access to the data directory, which contains keys and credentials; set its mode to 0700",
             metadata: ["data": "\(dataDirectory)", "mode": "0\(String(mode, radix: 8))"])
     }
+}
+
+/// This member no longer belongs to its cluster. The process ends with code 1, and so will every later start.
+struct Evicted: Error, CustomStringConvertible {
+    let description: String
 }

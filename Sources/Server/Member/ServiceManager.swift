@@ -31,11 +31,11 @@ struct ServiceManager {
 }
 
 /// Blocks signals in all threads that start later and returns them one by one.
-package struct SignalWaiter {
+struct SignalWaiter {
     /// Other threads send this to end a wait.
     static let wakeUp = SIGUSR1
     /// Waits between checks that a client or a person waits for, and between all others.
-    package static let shortWait = Duration.milliseconds(20)
+    static let shortWait = Duration.milliseconds(20)
     static let longWait = Duration.milliseconds(500)
 
     private static let stops = [SIGTERM, SIGINT]
@@ -66,5 +66,5 @@ package struct SignalWaiter {
     }
 
     /// Waits for SIGTERM or SIGINT. Another signal ends the wait too.
-    package func isAskedToStop(within limit: Duration) -> Bool { wait(atMost: limit).map(Self.stops.contains) ?? false }
+    func isAskedToStop(within limit: Duration) -> Bool { wait(atMost: limit).map(Self.stops.contains) ?? false }
 }

@@ -87,7 +87,7 @@ struct SnapshotRestoreCommand: ParsableCommand {
             throw ConfigurationError(message: "snapshot restore requires exactly one argument")
         }
         try revisions.check(settings)
-        var restore = SnapshotRestore(path, NodeOptions(settings))
+        var restore = SnapshotRestore(path, settings)
         restore.skipsDigest = skipHashCheck
         try revisions.run(restore, shownAs: path, settings)
     }
@@ -160,7 +160,9 @@ package struct RevisionOptions: ParsableArguments {
 }
 
 extension SnapshotRestore {
-    package init(_ path: String, _ options: NodeOptions) {
+    package init(_ path: String, _ settings: NodeConfiguration) { self.init(path, NodeOptions(settings)) }
+
+    init(_ path: String, _ options: NodeOptions) {
         self.init(
             snapshot: path, dataDirectory: options.dataDirectory, name: options.name, members: options.initialMembers,
             clusterToken: options.clusterToken)

@@ -57,7 +57,8 @@ final class FailureNotice: Sendable {
     func send(_ reason: String, isFatal: Bool) {
         switch stage.withLock({ exchange(&$0, with: .closed) }) {
         case .closed: break
-        case .opened(let node): for module in modules { module.startFailed(because: reason, node, logger) }
+        case .opened(let node):
+            for module in modules { module.startFailed(because: reason, MemberStatus(node), logger) }
         case .started(let host): host.processEnds(.failure(reason, isFatal: isFatal))
         }
     }

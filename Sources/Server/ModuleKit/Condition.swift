@@ -2,68 +2,67 @@
 ///
 /// So no check names another, and a module's check can explain those of the core. For example, a provider that is down leads to
 /// `pluginFails`, from which both the errors of that plugin and the failed calls of its clients follow.
-package enum Condition: String, CaseIterable, Sendable {
+///
+/// These are the conditions of the core. A module declares its own in the same way.
+package struct Condition: Hashable, Sendable {
+    package enum Scope: Sendable { case cluster, member, party }
+
+    package let name: String
+    package let scope: Scope
+
+    package init(_ scope: Scope, name: String = #function) {
+        self.name = name
+        self.scope = scope
+    }
+
     // Anywhere in the cluster.
     /// A voter is missing from the majority.
-    case lostVote
+    package static var lostVote: Self { Self(.cluster) }
     /// Requests take longer.
-    case delay
+    package static var delay: Self { Self(.cluster) }
     /// Writes that add data are rejected.
-    case noSpace
-    case fullDatabase
-    case backupFails
+    package static var noSpace: Self { Self(.cluster) }
+    package static var fullDatabase: Self { Self(.cluster) }
     /// Leases expire although their clients want to keep them.
-    case lostLeases
+    package static var lostLeases: Self { Self(.cluster) }
     /// A change has not reached all members yet.
-    case unfinishedChange
+    package static var unfinishedChange: Self { Self(.cluster) }
 
     // On the same member.
     /// The member does not keep in touch with the others.
-    case outOfTouch
-    case noLeader
+    package static var outOfTouch: Self { Self(.member) }
+    package static var noLeader: Self { Self(.member) }
     /// The member rejects or loses requests, whatever they ask for.
-    case notServing
+    package static var notServing: Self { Self(.member) }
     /// The member waits for a processor.
-    case starved
-    case slowDisk
+    package static var starved: Self { Self(.member) }
+    package static var slowDisk: Self { Self(.member) }
     /// The disk is full, or it hangs.
-    case diskFails
-    case manyConnections
+    package static var diskFails: Self { Self(.member) }
+    package static var manyConnections: Self { Self(.member) }
     /// Clients hold much memory.
-    case heldMemory
+    package static var heldMemory: Self { Self(.member) }
     /// New certificates or other files are not in use.
-    case oldCertificate
-    case handshakeFails
+    package static var oldCertificate: Self { Self(.member) }
+    package static var handshakeFails: Self { Self(.member) }
     /// Valid credentials are not accepted.
-    case loginFails
+    package static var loginFails: Self { Self(.member) }
     /// What is written to a sink does not arrive.
-    case outputFails
+    package static var outputFails: Self { Self(.member) }
     /// The queue of a sink fills up.
-    case fullQueue
+    package static var fullQueue: Self { Self(.member) }
     /// Audit records cannot be written.
-    case auditFails
+    package static var auditFails: Self { Self(.member) }
     /// Every finding leads to it.
-    case anyFault
+    package static var anyFault: Self { Self(.member) }
 
     // Of the same plugin or client, which is the `party` of a symptom.
-    case pluginFails
+    package static var pluginFails: Self { Self(.party) }
     /// The plugin rejects requests that it would usually accept.
-    case pluginRejects
+    package static var pluginRejects: Self { Self(.party) }
     /// The lines of the plugin do not arrive.
-    case sinkFails
+    package static var sinkFails: Self { Self(.party) }
     /// The client sends more requests than its work needs.
-    case needlessLoad
-    case flood
-
-    package enum Scope { case cluster, member, party }
-
-    package var scope: Scope {
-        switch self {
-        case .lostVote, .delay, .noSpace, .fullDatabase, .backupFails, .lostLeases, .unfinishedChange: .cluster
-        case .outOfTouch, .noLeader, .notServing, .starved, .slowDisk, .diskFails, .manyConnections, .heldMemory,
-            .oldCertificate, .handshakeFails, .loginFails, .outputFails, .fullQueue, .auditFails, .anyFault:
-            .member
-        case .pluginFails, .pluginRejects, .sinkFails, .needlessLoad, .flood: .party
-        }
-    }
+    package static var needlessLoad: Self { Self(.party) }
+    package static var flood: Self { Self(.party) }
 }

@@ -12,21 +12,30 @@ import MoonraftThreads
 import NIOCore
 import Synchronization
 
-/// What a module gets of its member. Any thread may use it.
+/// What a module gets of its member: the abilities of Abilities.swift, and the parts of the process. Any thread may use it.
 package final class MemberHandle: Sendable {
-    /// The store, the status and the log.
-    package let node: Node
+    package let status: MemberStatus
+    package let store: MemberStore
+    package let records: MemberRecords
+    package let events: MemberEvents
+    package let log: MemberLog
+    package let snapshots: MemberSnapshots
     /// The settings in use: `settings.configuration[MySection()]`. The live ones change while the member runs.
     package let settings: MemberSettings
-    /// The metrics, and the threads that the event loops share.
-    package let api: SharedServices
+    package let metrics: MetricsCollector
+    /// The host of the Lua plugins.
+    package let plugins: PolicyEngine?
+    /// Whether all members run the same plugins.
+    package let pluginAgreement: PluginAgreement
+    package let passwords: PasswordThread
     package let peers: any Peers
-    /// It can block, so an event loop uses `node.report` instead.
+    /// It can block, so an event loop uses ``events`` instead.
     package let logger: Logger
     package let loggedProblems: LoggedProblems
     package let files: LoadedFiles
     /// The checks that all modules offer.
     package let checks: [Topic]
+    private let node: Node
     let queries = QueryRouter()
     let subscriptions = Mutex<[Subscription]>([])
 
@@ -35,17 +44,23 @@ package final class MemberHandle: Sendable {
         loggedProblems: LoggedProblems = LoggedProblems(), files: LoadedFiles = LoadedFiles(), checks: [Topic] = []
     ) {
         node = api.node
+        status = MemberStatus(node)
+        store = MemberStore(node: node, rangeThread: api.rangeThread)
+        records = MemberRecords(node: node)
+        events = MemberEvents(node: node)
+        log = MemberLog(node: node)
+        snapshots = MemberSnapshots(node: node)
+        metrics = api.metrics
+        plugins = api.policy
+        pluginAgreement = api.pluginAgreement
+        passwords = api.passwords
         self.settings = settings
-        self.api = api
         self.peers = peers
         self.logger = logger
         self.loggedProblems = loggedProblems
         self.files = files
         self.checks = checks
     }
-
-    /// The host of the Lua plugins.
-    package var plugins: PolicyEngine? { api.policy }
 
     /// Calls `body` with the events of the bus from now on, on a thread of its own.
     ///
@@ -61,21 +76,6 @@ package final class MemberHandle: Sendable {
     ) {
         let subscription = Subscription(name, node, includesData: includesData, includesLog: includesLog, body)
         subscriptions.withLock { $0.append(subscription) }
-    }
-
-    /// A replicated record, as this member has applied it. The event `record` follows each change. All modules share the names,
-    /// and a cluster has at most 64 records, which cannot be deleted.
-    package func record(_ name: String) -> NamedRecord { node.record(name) }
-
-    /// Gives a record a new value of less than 256 KiB, unless it has changed since `current` was read.
-    ///
-    /// - Parameter done: called once, and must not block. After `false` the record may still change, because a request can
-    ///   time out, so read it again.
-    package func compareAndSwap(
-        _ current: NamedRecord, to value: [UInt8], done: @escaping @Sendable (_ isSwapped: Bool) -> Void = { _ in }
-    ) {
-        let waiter = CallbackWaiter<AppliedProposal> { done((try? $0.get()).map { $0.result.error == nil } ?? false) }
-        if !node.propose(Command.record(replacing: current, with: value), waiter: waiter) { done(false) }
     }
 
     /// Asks this member and all others, for a client's request.

@@ -1,7 +1,6 @@
 import ArgumentParser
 import Logging
 import MoonraftAPI
-import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftSettings
 
@@ -20,6 +19,9 @@ package protocol Module: AnyObject, APIExtension {
 
     /// Subcommands of `moonraft`, which work without a running member.
     static var commands: [any ParsableCommand.Type] { get }
+
+    /// Its options of `moonraft init`, and what it adds to the files of a new cluster.
+    static var initPart: (any InitPart.Type)? { get }
 
     /// What `moonctl doctor` and the alerts look for.
     static var checks: [Topic] { get }
@@ -52,7 +54,11 @@ package protocol Module: AnyObject, APIExtension {
     func processEnds(_ ending: ProcessEnding)
 
     /// The same if the process fails after it has opened its data, but before `start`. The module may not exist then.
-    static func startFailed(because reason: String, _ node: Node, _ logger: Logger)
+    static func startFailed(because reason: String, _ member: MemberStatus, _ logger: Logger)
+}
+
+package protocol InitPart: ParsableArguments, Sendable {
+    func add(to plan: inout ClusterPlan) throws
 }
 
 package enum ProcessEnding: Sendable {
@@ -67,6 +73,7 @@ package enum ProcessEnding: Sendable {
 extension Module {
     package static var settings: [any SettingsSection] { [] }
     package static var commands: [any ParsableCommand.Type] { [] }
+    package static var initPart: (any InitPart.Type)? { nil }
     package static var checks: [Topic] { [] }
     package static func extendPlugins(_ extensions: inout PluginExtensions) {}
     package static func check(_ settings: LoadedConfiguration, warn: (String) -> Void) throws {}
@@ -76,7 +83,7 @@ extension Module {
     package func startServing() {}
     package func stop() {}
     package func processEnds(_ ending: ProcessEnding) {}
-    package static func startFailed(because reason: String, _ node: Node, _ logger: Logger) {}
+    package static func startFailed(because reason: String, _ member: MemberStatus, _ logger: Logger) {}
 }
 
 extension SettingTable {

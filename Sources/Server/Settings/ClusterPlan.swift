@@ -1,3 +1,4 @@
+import FoundationEssentials
 import MoonraftTOML
 import MoonraftText
 
@@ -9,19 +10,17 @@ package struct ClusterPlan: Sendable {
         package let peerURL: EndpointURL
     }
 
-    /// The directories in which the Debian package's service may write.
+    /// Where the Debian package's service may write.
     package static let packageDataDirectory = "/var/lib/moonraft"
-    package static let packageBackupDirectory = "/var/backups/moonraft"
 
     package let members: [Member]
     /// Each member keeps its data below this directory, under its name. A package's service has already run as a cluster of
     /// one, and its data must be neither used nor deleted.
     package var dataDirectory = Self.packageDataDirectory
-    /// The archive that all members share; nil if each keeps its own.
-    package var sharedArchive: String?
-    /// A program without these modules would reject their settings.
-    package var hasConsole = true
-    package var hasArchive = true
+    /// What modules add: tables of the file, the texts of files for no member by their names, and lines for the operator.
+    package var tables: [String] = []
+    package var privateFiles: [String: String] = [:]
+    package var notes: [String] = []
 
     /// - Parameter arguments: `NAME=HOST` or `NAME=HOST:PORT` for each member.
     package init(members arguments: [String]) throws(ConfigurationError) {
@@ -42,10 +41,11 @@ package struct ClusterPlan: Sendable {
         self.members = members
     }
 
-    /// - Parameters:
-    ///   - token: distinguishes the cluster from others with the same addresses.
-    ///   - recipient: the public key for the backups.
-    package func file(token: String, recipient: String) -> String {
+    /// In the file, a relative path would start somewhere else than on the command line.
+    package static func path(fromArgument path: String) -> String { URL(filePath: path).absoluteURL.standardized.path }
+
+    /// - Parameter token: distinguishes the cluster from others with the same addresses.
+    package func file(token: String) -> String {
         """
         # All members read this file. --member or MOONRAFT_MEMBER selects one, and {name} stands for its name.
         # Paths start at this file. "moonraft config" describes every setting.
@@ -55,7 +55,7 @@ package struct ClusterPlan: Sendable {
 
         [cluster]
         initial-token = \(TOMLText.quoted(token))
-        \(hasConsole ? "\n[clients]\nconsole = true\n" : "")
+
         # Every client needs a certificate, which names its user: moonraft cert user NAME
         [client-tls]
         cert-file = "{name}/server.crt"
@@ -76,7 +76,7 @@ package struct ClusterPlan: Sendable {
         # The history that watchers can catch up from. Older revisions are in the backups.
         [compaction]
         auto-retention = "1h"
-        \(hasArchive ? backupTable(recipient: recipient) : "")
+        \(tables.map { "\n\($0)\n" }.joined())
         # Records who has changed what, and who was denied: moonctl audit
         [[plugin]]
         name = "audit-log"
@@ -90,24 +90,6 @@ package struct ClusterPlan: Sendable {
         \(members.map(\.table).joined(separator: "\n\n"))
 
         """
-    }
-
-    private func backupTable(recipient: String) -> String {
-        let ownArchives = """
-            # Each machine keeps its own archive. "s3://BUCKET/PREFIX", without every-member, survives the loss of all.
-            folder = \(TOMLText.quoted(Self.packageBackupDirectory))
-            every-member = true
-            """
-        return """
-
-            # Every second of the last week can be restored, with private/backup.key.
-            [backup]
-            \(sharedArchive.map { "folder = \(TOMLText.quoted($0))" } ?? ownArchives)
-            recipients = [\(TOMLText.quoted(recipient))]
-            interval = "12h"
-            keep = 15
-
-            """
     }
 }
 

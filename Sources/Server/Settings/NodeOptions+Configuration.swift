@@ -1,5 +1,5 @@
-// Converts the settings to the options of the node, the API and the RPC server. They are all in this file, so it is
-// easy to see that every setting is used.
+// The options of the node, the API and the RPC server that follow from several settings, or need a conversion. A setting that is
+// simply an option names it in its declaration (`sets:`).
 
 import FoundationEssentials
 import MoonraftAPIOptions
@@ -13,37 +13,31 @@ import MoonraftTOML
 import MoonraftText
 import NIOCore
 
+extension NodeOptions: SettingTarget { package static let defaults = NodeOptions() }
+// Each has its own live values.
+extension APIOptions: SettingTarget { package static var defaults: Self { Self() } }
+extension ConnectionLimits: SettingTarget { package static let defaults = Self() }
+extension KeepaliveLimits: SettingTarget { package static let defaults = Self() }
+
 extension NodeOptions {
     package init(_ settings: NodeConfiguration) {
-        self.init()
-        name = settings.member.name
+        self = settings.options()
         dataDirectory = settings.member.dataDirectory
         initialMembers = settings.initialMembers.map {
             (name: $0.name, peerURLs: $0.peerURLs.map(\.description))
         }
         clientURLs = settings.clients.advertise.map(\.description)
         ownPeerURLs = initialMembers.first { $0.name == name }?.peerURLs ?? []
-        replica.strictReconfiguration = settings.cluster.strictReconfigurationCheck
-        replica.maxLearners = settings.cluster.maxLearners
-        replica.bootstrapWait = settings.cluster.bootstrapWait
         replica.wantedMembers = settings.wantedMembers
         replica.handOver.priority = settings.leaderPriority
         replica.maxFeatureLevel = settings.cluster.maxFeatureLevel
-        replica.awaitsMigration = settings.cluster.awaitsMigration
         // With managed membership, only a formation may found a cluster.
         joinsExisting = settings.cluster.initialState == .existing || settings.wantedMembers != nil
-        clusterToken = settings.cluster.initialToken
         let heartbeat = max(.milliseconds(1), settings.raft.heartbeatInterval)
         replica.electionTicks = Int(settings.raft.electionTimeout.wholeNanoseconds / heartbeat.wholeNanoseconds)
-        preVote = settings.raft.preVote
-        replica.offersCommits = settings.raft.offersCommits
 
         replica.tickInterval = heartbeat
-        replica.backendInterval = settings.storage.backendBatchInterval
-        replica.backendBatchRecords = settings.storage.backendBatchLimit
         replica.requestTimeout = .seconds(5) + settings.raft.electionTimeout * 2
-        replica.compactionBatch = settings.compaction.batchLimit
-        replica.compactionPause = settings.compaction.sleepInterval
         replica.snapshotCount = UInt64(settings.raft.snapshotCount)
         replica.catchUpEntries = UInt64(settings.raft.snapshotCatchUpEntries)
         memory = MemoryBudget(bytes: settings.limits.memoryBytes)
@@ -59,13 +53,10 @@ extension NodeOptions {
         replica.quotaCompaction = storage.quotaCompaction
         replica.retainsEntries = storage.retainsEntries
 
-        wal.segmentBytes = settings.storage.walSegmentBytes
-        backend.compression = settings.storage.compression
         backend.memoryBytes = memory.bytes
         scrubInterval = settings.storage.corruptCheckTime == .zero ? nil : settings.storage.corruptCheckTime
         replica.historyComparisonInterval = scrubInterval
         backend.mapBytes = UInt64(settings.storage.mapBytes)
-        backend.readerTimeout = settings.storage.readerTimeout
         store.indexQuotaBytes = memory.index
         machine.quotaBytes = storage.quotaBytes
         machine.leaseCheckpointIntervalMilliseconds = settings.lease.checkpointInterval.wholeMilliseconds
@@ -108,24 +99,17 @@ extension MemoryBudget {
 
 extension APIOptions {
     package init(_ settings: NodeConfiguration, _ memory: MemoryBudget) {
-        self.init()
+        self = settings.options()
         setLimits(settings)
         prefixWeights = FairnessSection.weights(settings.fairness.prefixWeights)
         maxBuiltResponseBytes = memory.builtResponse(settings.limits)
         maxProposalWindowBytes = memory.proposals
         maxBacklogBytes = memory.backlog
         eventQueueBytes = memory.events
-        maxRequestBytes = settings.limits.maxRequestBytes
         // As in etcd: 1.5 election timeouts, rounded up to whole seconds.
         minimumLeaseTTLSeconds = Int64((settings.raft.electionTimeout.inSeconds * 1.5).rounded(.up))
-        progressNotifyInterval = settings.watch.progressNotifyInterval
-        eventQueueLength = settings.limits.eventBusQueue
-        maxResponseBytes = settings.limits.maxResponseBytes
         slowRequestTime = settings.log.slowRequest.limit
         servesCallDurations = settings.metrics.level == .extensive
-        passwordCost = settings.auth.bcryptCost
-        allowsAnonymousStatusAndKeepAlive = settings.auth.allowsAnonymousStatusAndKeepAlive
-        passwordChangeEndsWatches = settings.auth.passwordChangeEndsWatches
         asksForClientCertificates =
             settings.clientTLS.asksForCertificates
             && settings.clients.listeners.contains(where: \.isSecure)
@@ -155,18 +139,7 @@ extension ClientWeights {
 
 extension RPCServerConfiguration {
     package init(_ settings: NodeConfiguration, _ pool: MemoryPool) {
-        var connection = ConnectionLimits()
-        connection.maxConcurrentStreams = settings.transport.maxConcurrentStreams
-        connection.unreadBytes = settings.transport.unreadBytes
-        connection.headerListBytes = settings.transport.headerListBytes
-        connection.requestTimeout = settings.transport.requestTimeout
-        connection.idleTimeout = settings.transport.idleTimeout
-        connection.drainTimeout = settings.transport.drainTimeout
-        var keepalive = KeepaliveLimits()
-        keepalive.minimumTime = settings.keepalive.minimumTime
-        keepalive.interval = settings.keepalive.interval
-        keepalive.timeout = settings.keepalive.timeout
-        self.init(connection, keepalive, requestBytes: settings.limits.maxRequestBytes)
+        self.init(settings.options(), settings.options(), requestBytes: settings.limits.maxRequestBytes)
         maxConnections = settings.limits.connections == 0 ? nil : settings.limits.connections
         weights = ClientWeights(settings)
         memory = pool

@@ -94,6 +94,8 @@ package struct Setting: Sendable {
     let valueKey: String
     /// Applies a function to each path in a value.
     var mapPaths: (@Sendable (Value, (String) -> String) -> Value)?
+    /// Puts a value into the option that the setting names, if these are its options.
+    var setOption: (@Sendable (Value, _ options: AnyObject) -> Void)?
     /// Gives values with the same meaning the same form.
     var normalize: (@Sendable (Value) -> Value)?
 

@@ -1,8 +1,3 @@
-import MoonraftNode
-
-/// Made once, because it reads the memory limit of the cgroup.
-let nodeDefaults = NodeOptions()
-
 /// The sections that every member has, in the order of the reference page.
 package struct CoreSections: Sendable {
     static let shared = CoreSections()
@@ -14,6 +9,7 @@ package struct CoreSections: Sendable {
     package let peerTLS = TLSFilesSection.peers
     package let tls = TLSSection()
     package let cluster = ClusterSection()
+    package let membership = MembershipSection()
     package let raft = RaftSection()
     package let storage = StorageSection()
     package let compaction = CompactionSection()

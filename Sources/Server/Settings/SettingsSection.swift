@@ -92,6 +92,14 @@ package struct Declared<Property: Sendable>: SettingDeclaration, Sendable {
         return declared
     }
 
+    fileprivate func setting<Options: SettingTarget>(_ option: OptionPath<Options, Property>) -> Self {
+        var declared = self
+        declared.setting.setOption = { value, options in
+            (options as? OptionsBox<Options>)?.options[keyPath: option] = decode(value)
+        }
+        return declared
+    }
+
     /// Declares the form in which members show and compare the value.
     package func normalized(_ normalize: @escaping @Sendable (Property) -> Property) -> Self {
         var declared = self
@@ -176,4 +184,65 @@ extension Setting {
             if case .string(let value) = $0 { Choice(rawValue: value) } else { nil }
         }
     }
+}
+
+// MARK: - Settings that are options
+
+/// The options of a part of the core, which cannot import the settings.
+package protocol SettingTarget: Sendable {
+    static var defaults: Self { get }
+}
+
+typealias OptionPath<Options, Value> = WritableKeyPath<Options, Value> & Sendable
+
+/// Such a setting has the default of its option.
+extension Setting {
+    static func string<Options: SettingTarget>(
+        _ key: String, sets option: OptionPath<Options, String>, flag: Flag? = nil, _ reason: String
+    ) -> Declared<String> {
+        string(key, default: Options.defaults[keyPath: option], flag: flag, reason).setting(option)
+    }
+
+    static func boolean<Options: SettingTarget>(
+        _ key: String, sets option: OptionPath<Options, Bool>, flag: Flag? = nil, _ reason: String
+    ) -> Declared<Bool> {
+        boolean(key, default: Options.defaults[keyPath: option], flag: flag, reason).setting(option)
+    }
+
+    static func integer<Options: SettingTarget>(
+        _ key: String, sets option: OptionPath<Options, Int>, in range: ClosedRange<Int>, unit: String,
+        flag: Flag? = nil, _ reason: String
+    ) -> Declared<Int> {
+        integer(key, default: Options.defaults[keyPath: option], in: range, unit: unit, flag: flag, reason).setting(
+            option)
+    }
+
+    static func duration<Options: SettingTarget>(
+        _ key: String, sets option: OptionPath<Options, Duration>, in range: ClosedRange<Duration>, flag: Flag? = nil,
+        _ reason: String
+    ) -> Declared<Duration> {
+        duration(key, default: Options.defaults[keyPath: option], in: range, flag: flag, reason).setting(option)
+    }
+
+    static func size<Options: SettingTarget>(
+        _ key: String, sets option: OptionPath<Options, Int>, in range: ClosedRange<Int>, flag: Flag? = nil,
+        _ reason: String
+    ) -> Declared<Int> {
+        size(key, default: Options.defaults[keyPath: option], in: range, flag: flag, reason).setting(option)
+    }
+}
+
+extension NodeConfiguration {
+    /// The defaults, with the values of the settings that name one of these options.
+    func options<Options: SettingTarget>() -> Options {
+        let box = OptionsBox(Options.defaults)
+        for setting in table.all { setting.setOption?(setting.read(self), box) }
+        return box.options
+    }
+}
+
+private final class OptionsBox<Options> {
+    var options: Options
+
+    init(_ options: Options) { self.options = options }
 }

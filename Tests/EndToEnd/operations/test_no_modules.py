@@ -52,7 +52,7 @@ def test_the_pages_and_calls_of_modules_do_not_exist(member, path):
     assert ask(member, path, {})[0] == 404
 
 
-@pytest.mark.parametrize("flag", ["--clients.console", "--tracing.enabled", "--backup.folder=archive", "--cluster.size=3"])
+@pytest.mark.parametrize("flag", ["--clients.console", "--tracing.enabled", "--backup.folder=archive"])
 def test_the_setting_of_a_module_is_rejected_and_not_ignored(flag):
     result = subprocess.run([BARE, "check", flag], capture_output=True, text=True)
     assert result.returncode == 1 and flag.split("=")[0] in result.stderr

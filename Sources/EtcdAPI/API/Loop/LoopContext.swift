@@ -13,8 +13,8 @@ import NIOCore
 
 /// State that all services of one event loop share. Confined to that loop. It does not depend on any service.
 package final class LoopContext {
-    package let node: Node
-    package let status: NodeStatus
+    let node: Node
+    let status: NodeStatus
     package let loop: ServerLoop
     package let options: APIOptions
     let header: ResponseHeader

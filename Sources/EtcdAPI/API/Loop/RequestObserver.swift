@@ -7,26 +7,6 @@ import MoonraftReplica
 import MoonraftThreads
 import NIOCore
 
-/// A sign that a client does not get what it wants, although its calls succeed.
-package enum SilentTrouble: Hashable, Sendable {
-    /// The comparisons of a transaction have failed again on the same key.
-    case conflict
-    /// A write has stored what its keys had a moment ago.
-    case unchangedWrite
-    /// The same read again, although its key has not changed.
-    case polling
-    /// The same read of a large range again.
-    case relisting
-    /// A watch of the same key again.
-    case rewatching
-    /// A plugin has warned in a trailer, which most clients never show.
-    case warning
-    /// A lease was renewed after it had ended.
-    case lateRenewal
-    /// A lease that was being renewed has expired, although its client is connected.
-    case lostLease
-}
-
 /// A request that is examined for repetition. Its bytes are valid only during the call that passes it.
 package enum RequestSample {
     case read(UnsafeRawBufferPointer)
@@ -42,7 +22,10 @@ package protocol TroubleObserver: OutcomeObserver {
     func failed(_ call: ServerCall, _ status: RPCStatus)
     /// A unary call has taken longer than ``RequestObserver/floor``.
     func exceededFloor(_ call: ServerCall, took: TimeAmount, key: [UInt8])
-    func noticed(_ trouble: SilentTrouble, in call: ServerCall, _ message: String)
+    /// A plugin has warned the client in a trailer.
+    func warned(_ call: ServerCall, _ warning: String)
+    /// The client has renewed a lease that had ended.
+    func renewedTooLate(_ call: ServerCall, lease: Int64)
     /// Called while ``RequestObserver/sampleBudget`` lasts.
     func examine(_ sample: RequestSample, of call: ServerCall)
 }
@@ -103,7 +86,7 @@ package final class RequestObserver {
     func warn(_ call: ServerCall, _ warnings: [String]) {
         guard let first = warnings.first else { return }
         call.addTrailers(warnings.map { (Trailer.warning, $0) })
-        trouble?.noticed(.warning, in: call, first)
+        trouble?.warned(call, first)
     }
 
     /// Whether a call that ends now would be among the slowest.

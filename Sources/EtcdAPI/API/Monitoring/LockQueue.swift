@@ -23,7 +23,7 @@ package struct LockQueue {
     private let candidates: [Candidate]
 
     package var holder: Candidate { candidates[0] }
-    var waiters: ArraySlice<Candidate> { candidates.dropFirst() }
+    package var waiters: ArraySlice<Candidate> { candidates.dropFirst() }
 
     /// Finds the queues among the keys of leases. It reads only the key index.
     ///

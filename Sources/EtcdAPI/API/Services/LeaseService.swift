@@ -163,7 +163,7 @@ final class KeepAliveStream: CallHandler {
                 use.renewals = (context.leaseUses[id]?.renewals ?? 0) + 1
                 context.leaseUses.note(id, ttlSeconds: seconds, use)
             } else {
-                context.observer.trouble?.noticed(.lateRenewal, in: call, "lease \(id.hexadecimal)")
+                context.observer.trouble?.renewedTooLate(call, lease: id)
             }
             // An unknown lease gets TTL 0, not an error.
             var message = ByteWriter(capacity: 64)

@@ -12,7 +12,7 @@
 import Glibc
 import MoonraftBase
 import MoonraftCryptography
-import MoonraftNode
+import MoonraftModuleKit
 import MoonraftRaftCore
 import MoonraftSnapshots
 import MoonraftStateMachine
@@ -26,7 +26,7 @@ struct ArchiveReader {
         var timelineID: UInt32?
         /// Where the temporary database goes; nil for `TMPDIR`.
         var scratchParent: String?
-        var node = NodeOptions()
+        var storage = StorageOptions()
         var progress: BackupFile.Progress?
         var retries = RetryPolicy()
         /// If set, a damaged base backup is reported here and skipped, provided that an older one leads to the same points.

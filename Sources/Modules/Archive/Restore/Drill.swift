@@ -1,6 +1,6 @@
 import FoundationEssentials
 import MoonraftBase
-import MoonraftNode
+import MoonraftModuleKit
 import MoonraftSnapshots
 import MoonraftStateMachine
 import MoonraftText
@@ -56,8 +56,8 @@ struct Drill {
             snapshot: database.path, dataDirectory: "\(scratch.path)/data", name: "drill",
             members: [("drill", ["http://drill.invalid:2380"])], clusterToken: "drill")
         restore.checked = database
-        restore.wal = options.node.wal
-        restore.backend = options.node.backend
+        restore.wal = options.storage.wal
+        restore.backend = options.storage.backend
         _ = try restore.run()
     }
 }

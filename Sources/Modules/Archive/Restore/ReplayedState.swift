@@ -4,9 +4,8 @@ import MoonraftCryptography
 import MoonraftDisk
 import MoonraftKVCodec
 import MoonraftMVCC
-import MoonraftNode
+import MoonraftModuleKit
 import MoonraftRaftCore
-import MoonraftReplica
 import MoonraftSnapshots
 import MoonraftStateMachine
 import MoonraftStorage
@@ -56,7 +55,7 @@ final class ReplayedState {
         configuration.quotaBytes = -1
         configuration.translateEarlierEntry = EarlierEntries.translate
         machine = StateMachine(
-            store: MVCCStore(configuration: options.node.store), reader: reader, configuration: configuration)
+            store: MVCCStore(configuration: options.storage.store), reader: reader, configuration: configuration)
         let state = try backend.makeReader()
         try state.renew()
         defer { state.reset() }
@@ -79,7 +78,7 @@ final class ReplayedState {
         let file = try BackupFile(path, progress: options.progress)
         try file.checkDigest()
         let report = try file.inspect(countsKeys: false)
-        var configuration = options.node.backend
+        var configuration = options.storage.backend
         configuration.mapBytes += 2 * report.totalBytes
         guard report.importSize == nil else {
             return try file.openCopy(in: scratch.path, configuration, meta: report.meta)

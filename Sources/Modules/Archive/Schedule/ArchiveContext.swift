@@ -1,6 +1,6 @@
 import MoonraftBase
 import MoonraftCryptography
-import MoonraftNode
+import MoonraftModuleKit
 import MoonraftRaftCore
 import MoonraftStateMachine
 import Synchronization
@@ -58,7 +58,7 @@ final class ArchiveContext: Sendable {
     let options: BackupOptions
     let store: any ObjectStore
     let copier: BaseCopier
-    let node: Node
+    let member: ArchivedMember
     let clock: ArchiveClock
     let view: @Sendable () -> BackupView
     /// Whether the member's settings are no longer `options` and `store`. Another archiver is then about to take over.
@@ -68,14 +68,14 @@ final class ArchiveContext: Sendable {
     let isStopping = Atomic(false)
 
     init(
-        _ options: BackupOptions, store: any ObjectStore, node: Node,
+        _ options: BackupOptions, store: any ObjectStore, member: ArchivedMember,
         clock: ArchiveClock = .system, view: @escaping @Sendable () -> BackupView,
         isOutdated: @escaping @Sendable () -> Bool = { false }
     ) {
         self.options = options
         self.store = store
-        copier = BaseCopier(storeCanHang: store.canHang, pacer: node.status.background)
-        self.node = node
+        copier = BaseCopier(storeCanHang: store.canHang, pacer: member.snapshots.pacer)
+        self.member = member
         self.clock = clock
         self.view = view
         self.isOutdated = isOutdated
@@ -85,15 +85,15 @@ final class ArchiveContext: Sendable {
     /// worth a backup either, and a copy of an unfinished import could not be restored. A new cluster must first know
     /// its lineage.
     var mayWrite: Bool {
-        !node.status.hasCorruptAlarm && node.status.serving.isReadable
-            && node.status.isPublished.load(ordering: .relaxed)
+        !member.status.hasCorruptAlarm && member.status.serving.isReadable
+            && member.status.isPublished
             && !isOutdated()
     }
 
     /// Whether the members share the work, so that one is named for it.
     var isShared: Bool { !options.everyMember && view().members.count > 1 }
 
-    var storedRecord: NamedRecord { node.record(WriterRecord.name) }
+    var storedRecord: NamedRecord { member.records[WriterRecord.name] }
 
     /// Nil unless the members share the work.
     var record: WriterRecord? { isShared ? WriterRecord(storedRecord, lineage: view().firstTimelineID) : nil }
@@ -113,7 +113,7 @@ final class ArchiveContext: Sendable {
 
     /// A store that ends its own calls gets no limit, because only the store sees whether a transfer moves.
     func makeWorkers() -> StoreWorkers {
-        StoreWorkers(timeout: store.canHang ? node.options.backend.readerTimeout : nil)
+        StoreWorkers(timeout: store.canHang ? member.snapshots.readerTimeout : nil)
     }
 
     /// Lists the archive, and compares it with what this member has written.
@@ -138,12 +138,13 @@ final class ArchiveContext: Sendable {
             progress.listing.finish(scan, with: timeline)
             if let lostThrough { progress.lostThrough = lostThrough }
         }
-        try ArchiveOwnership.check(names, cluster: node.clusterID, allowed: options.allowedCluster)
+        try ArchiveOwnership.check(names, cluster: member.status.clusterID, allowed: options.allowedCluster)
         try recordAddresses(names, on: workers)
         plan.options = try settle(names, newest: plan.names.last, on: workers)
         if lostThrough != nil {
             statistics.withLock { $0.failures += 1 }
-            node.report(.note(.warning, "objects have disappeared from \(store.location); a base backup will follow"))
+            member.events.log(
+                .note(.warning, "objects have disappeared from \(store.location); a base backup will follow"))
         }
         return plan
     }
@@ -164,7 +165,7 @@ final class ArchiveContext: Sendable {
         return progress.withLock { progress in
             progress.damaged.formIntersection(names)
             var plan = BackupPlan(
-                names.subtracting(progress.damaged).sorted(), cluster: node.clusterID, view: view,
+                names.subtracting(progress.damaged).sorted(), cluster: member.status.clusterID, view: view,
                 known: progress.timelineIDs, reported: reported, options: options)
             progress.timelineIDs = plan.timelineIDs
             plan.steadyTime = progress.steadyClock.read(plan.names, now: clock.now())
@@ -177,7 +178,7 @@ final class ArchiveContext: Sendable {
     /// The next scan repeats a write that has failed.
     private func recordAddresses(_ names: Set<String>, on workers: StoreWorkers) throws {
         let missing = try view().addresses.unrecorded(
-            in: names, cluster: node.clusterID, allowed: options.allowedCluster)
+            in: names, cluster: member.status.clusterID, allowed: options.allowedCluster)
         for name in missing where mayWrite {
             _ = try? workers.run { [store] _ in try store.write(name, for: []) { try $0([]) } }
         }
@@ -187,7 +188,7 @@ final class ArchiveContext: Sendable {
     private func settle(_ names: Set<String>, newest: BackupName?, on workers: StoreWorkers) throws -> BackupOptions {
         let view = view()
         let settings = RecordedSettings(
-            names, cluster: node.clusterID, member: view.member, members: view.members, options)
+            names, cluster: member.status.clusterID, member: view.member, members: view.members, options)
         if mayWrite { record(settings, on: workers) }
         let isSettling =
             view.members.count > 1
@@ -237,7 +238,7 @@ final class ArchiveContext: Sendable {
     }
 
     private func warnOnce(_ warning: SettingsWarning, _ text: String) {
-        if progress.withLock({ $0.warned.insert(warning).inserted }) { node.report(.note(.warning, text)) }
+        if progress.withLock({ $0.warned.insert(warning).inserted }) { member.events.log(.note(.warning, text)) }
     }
 
     // MARK: Status
@@ -264,12 +265,12 @@ final class ArchiveContext: Sendable {
         if isOutdated() { return }
         let record = record
         let own = ownReport
-        let status = node.status
+        let status = member.status
         var report = own
         // A member that does not follow a leader does not know what it lacks.
         var committed =
             status.hasLeader && status.serving.isReadable
-            ? max(status.appliedIndex.load(ordering: .relaxed), status.commitIndex.load(ordering: .relaxed)) : nil
+            ? max(status.appliedIndex, status.commitIndex) : nil
         if let record, record.member != 0, record.member != view().member || own.index == 0 && record.state != .working
         {
             report = record.report
@@ -297,14 +298,15 @@ final class ArchiveContext: Sendable {
     ///
     /// - Returns: nil if this member must not write. If it was offline, it learns only now of an alarm or of another writer.
     func scanForWriting(on workers: StoreWorkers) throws -> BackupPlan? {
-        let calls = ReplicaCalls(node: node)
         // Each round ends a timeline that has objects, so the archive bounds the number of rounds.
         while true {
             // The log must be read after the scan, or later objects would look like those of another timeline.
             var plan = try scan(on: workers)
-            try calls.catchUp()
+            try member.snapshots.catchUp()
             guard mayWrite, isWriter, progress.withLock({ $0.recipients != nil }) else { return nil }
-            let left = try plan.timelines.filter { $0.isLeft(by: try calls.appliedLog(from: ArchiveEnd(of: $0).index)) }
+            let left = try plan.timelines.filter {
+                $0.isLeft(by: try member.log.entries(from: ArchiveEnd(of: $0).index))
+            }
             guard left.isEmpty else {
                 progress.withLock { $0.timelineIDs.formUnion(left.map { $0.id &+ 1 }) }
                 continue
@@ -313,7 +315,7 @@ final class ArchiveContext: Sendable {
             if let newest = plan.names.last, newest == progress.withLock({ $0.steadyClock.inherited }),
                 let time = plan.names.map(\.steadyTime).max()
             {
-                let times = try calls.appliedLog(from: node.status.appliedIndex.load(ordering: .relaxed)).times
+                let times = try member.log.entries(from: member.status.appliedIndex).times
                 plan.steadyTime = max(plan.steadyTime, time + 1000 * times.leastAge(of: newest.revision))
             }
             return plan
@@ -322,7 +324,7 @@ final class ArchiveContext: Sendable {
 
     /// Removes the unfinished files of an earlier run of this member. Others may be writing theirs just now.
     func removeUnfinished() {
-        let own = (node.clusterID, view().writer)
+        let own = (member.status.clusterID, view().writer)
         let addresses = view().addresses
         try? makeWorkers().run { [store, options] _ in
             let files = try store.list("")
@@ -340,23 +342,23 @@ final class ArchiveContext: Sendable {
 
     /// For work that is not repeated.
     func warnIfFails(_ consequence: String, _ work: () throws -> Void) {
-        do { try work() } catch { node.report(.note(.warning, "\(consequence): \(error)")) }
+        do { try work() } catch { member.events.log(.note(.warning, "\(consequence): \(error)")) }
     }
 
     /// For a stop whose last step has failed. That is harmless if all entries can be restored already.
     func warnOfUnarchivedChanges(because reason: String) {
-        let applied = node.status.appliedIndex.load(ordering: .relaxed)
+        let applied = member.status.appliedIndex
         let isArchived =
             progress.withLock { !$0.needsBase && $0.run?.index ?? 0 >= applied }
             || record.map { $0.report.isRestorable && !$0.lacksEntries(upTo: applied) } == true
         if isArchived || isOutdated() || options.changeInterval == .zero { return }
-        node.report(.note(.warning, "this member stops, and the last changes may not be archived: \(reason)"))
+        member.events.log(.note(.warning, "this member stops, and the last changes may not be archived: \(reason)"))
     }
 
     func reportFailure(_ error: any Error) {
         if isStopping.load(ordering: .relaxed) || isOutdated() { return }
         statistics.withLock { $0.failures += 1 }
-        node.report(.backupFailed(directory: store.location, reason: "\(error)"))
-        node.bus.report(.module(kind: "backup", text: "\(Self.failurePrefix)\(error)"))
+        member.events.log(.backupFailed(directory: store.location, reason: "\(error)"))
+        member.events.mark(kind: "backup", text: "\(Self.failurePrefix)\(error)")
     }
 }

@@ -6,9 +6,8 @@ import Glibc
 import MoonraftBase
 import MoonraftCryptography
 import MoonraftDisk
-import MoonraftNode
+import MoonraftModuleKit
 import MoonraftRaftCore
-import MoonraftReplica
 import MoonraftThreads
 import Synchronization
 
@@ -26,10 +25,10 @@ final class Archiver: Sendable {
     ///   - view: what this member knows about its cluster now. Any thread.
     ///   - isOutdated: whether the member has other settings by now. From then on nothing is added or deleted. Any thread.
     init(
-        _ options: BackupOptions, store: any ObjectStore, node: Node,
+        _ options: BackupOptions, store: any ObjectStore, member: ArchivedMember,
         view: @escaping @Sendable () -> BackupView, isOutdated: @escaping @Sendable () -> Bool = { false }
     ) {
-        context = ArchiveContext(options, store: store, node: node, view: view, isOutdated: isOutdated)
+        context = ArchiveContext(options, store: store, member: member, view: view, isOutdated: isOutdated)
     }
 
     var options: BackupOptions { context.options }

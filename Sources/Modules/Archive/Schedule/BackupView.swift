@@ -1,7 +1,6 @@
 import MoonraftBase
 import MoonraftModuleKit
 import MoonraftRaftCore
-import MoonraftReplica
 import MoonraftSettings
 import MoonraftStateMachine
 import MoonraftText
@@ -48,11 +47,11 @@ extension BackupView {
     init(_ member: MemberHandle) {
         let members = member.peers.members
         self.init(
-            member: member.node.memberID, leader: MemberID(member.node.status.leader.load(ordering: .relaxed)),
+            member: member.status.id, leader: member.status.leader,
             voters: members.filter { !$0.isLearner }.map(\.id), learners: members.filter(\.isLearner).map(\.id),
             reachable: Set(member.peers.counters.filter { $0[.isActive] != 0 }.map(\.id)),
             peerInfo: member.peers.peerInfo)
-        let id = member.node.memberID
+        let id = member.status.id
         addresses.own = member.settings.configuration.peers.advertise.map(\.description)
         addresses.others = members.filter { $0.id != id }.flatMap(\.peerURLs)
         let stored = members.filter { $0.id == id }.flatMap(\.peerURLs)

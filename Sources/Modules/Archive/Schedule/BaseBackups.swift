@@ -2,8 +2,7 @@ import CMoonraftSupport
 import MoonraftBase
 import MoonraftCryptography
 import MoonraftDisk
-import MoonraftNode
-import MoonraftReplica
+import MoonraftModuleKit
 import MoonraftSnapshots
 import MoonraftStateMachine
 import MoonraftStorage
@@ -29,7 +28,7 @@ final class BaseBackups {
     private var retryAt = Instant.distantPast
     private var restedAt = Instant.distantPast
 
-    private var node: Node { context.node }
+    private var member: ArchivedMember { context.member }
     private var clock: ArchiveClock { context.clock }
     private var options: BackupOptions { context.options }
 
@@ -138,7 +137,7 @@ final class BaseBackups {
         if let checked = try context.scanForWriting(on: workers) { retention.expireIfDue(checked) }
     }
 
-    private var databaseBytes: UInt64 { node.status.backendBytesInUse.load(ordering: .relaxed) }
+    private var databaseBytes: UInt64 { member.status.databaseBytesInUse }
 
     // MARK: One backup
 
@@ -165,14 +164,14 @@ final class BaseBackups {
         }
         let removed = retention.expire(before: name, plan)
         let location = context.store.location
-        node.report(
+        member.events.log(
             .backupSaved(
                 file: "\(location)/\(name.text)", revision: name.revision, bytes: bytes, took: took,
                 removed: removed))
-        node.bus.report(.module(kind: "backup", text: "Revision \(name.revision) was backed up."))
+        member.events.mark(kind: "backup", text: "Revision \(name.revision) was backed up.")
         let others = plan.foreignBackups
         if others.count > mentioned, let best = others.max(by: { $0.revision < $1.revision }) {
-            node.report(.backupsOfOtherData(directory: location, count: others.count, newest: best.text))
+            member.events.log(.backupsOfOtherData(directory: location, count: others.count, newest: best.text))
         }
         mentioned = others.count
     }
@@ -180,15 +179,15 @@ final class BaseBackups {
     /// Nil if this member must not write.
     private func upload(at time: Int64, _ plan: BackupPlan) throws -> (name: BackupName, bytes: UInt64)? {
         let plannedAt = clock.now()
-        let backend = try ReplicaCalls(node: node).committedBackend()
+        let backend = try member.snapshots.committedBackend()
         guard context.mayWrite else { return nil }
         let size = try backend.sizes().inUseBytes
         _ = try retention.makeRoom(for: size, plan)
         let (name, bytes) = try workers.run { [context] job in
             try context.store.checkSpace(for: size)
             return try Self.save(backend, for: plan.options.recipients, context, job) { meta in
-                var name = plan.name(cluster: context.node.clusterID, at: time)
-                let times = try ReplicaCalls(node: context.node).appliedLog(from: meta.appliedIndex).times
+                var name = plan.name(cluster: context.member.status.clusterID, at: time)
+                let times = try context.member.log.entries(from: meta.appliedIndex).times
                 let now = context.clock.now()
                 name.revision = meta.currentRevision
                 name.index = meta.appliedIndex
@@ -231,7 +230,7 @@ final class BaseBackups {
             let expected = try backend.sizes().inUseBytes
             let checksum = try context.store.write(name.text, for: recipients, expectedBytes: expected) { append in
                 let (size, digest) = try context.copier.copy(
-                    backend, holdCommits: ReplicaCalls(node: context.node).holdCommits, progress: job.noteProgress,
+                    backend, holdCommits: context.member.snapshots.holdCommits, progress: job.noteProgress,
                     begin: { name = try makeName($0) }, to: append)
                 byteCount = size
                 if context.isOutdated() { throw ArchiveError("the settings have changed during the copy") }
@@ -251,7 +250,9 @@ final class BaseBackups {
             try context.store.writeChecksum(checksum, of: name)
         } catch {
             // The copy may have failed, or failed its check, because the database is damaged.
-            if error is SnapshotError || (error as? BackendError)?.isDamage == true { context.node.scrubNow() }
+            if error is SnapshotError || (error as? BackendError)?.isDamage == true {
+                context.member.snapshots.reportDamage()
+            }
             throw error
         }
         return (name, byteCount)
@@ -274,7 +275,7 @@ final class BaseCopier: Sendable {
     }
 
     /// - Parameters:
-    ///   - holdCommits: as in ``ReplicaCalls/holdCommits()``. LMDB does not tell which commit it copies, so none may happen until the
+    ///   - holdCommits: as in `MemberSnapshots.holdCommits`. LMDB does not tell which commit it copies, so none may happen until the
     ///     first bytes arrive.
     ///   - begin: gets that commit, before the first bytes are passed on.
     /// - Returns: the length of the copy, and its SHA-256.

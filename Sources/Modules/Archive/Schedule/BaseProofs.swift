@@ -1,6 +1,6 @@
 import MoonraftBase
 import MoonraftCryptography
-import MoonraftNode
+import MoonraftModuleKit
 import MoonraftSnapshots
 
 /// Reads base backups back, and records the results. Confined to the thread `backup`.
@@ -36,7 +36,7 @@ final class BaseProofs {
         }
         last = nil
         let result = try workers.run { [context] job in
-            let steps = context.node.status.background.steps()
+            let steps = context.member.snapshots.pacer.steps()
             return try context.store.readBack(name) {
                 // A download does not compete with the log for its disk.
                 if !context.store.isMetered { steps.giveWay() }
@@ -57,7 +57,8 @@ final class BaseProofs {
             }
         case .denied(let reason):
             context.statistics.withLock { $0.isReadDenied = true }
-            context.node.report(.note(.warning, "a backup cannot be read back, so no older one is deleted: \(reason)"))
+            context.member.events.log(
+                .note(.warning, "a backup cannot be read back, so no older one is deleted: \(reason)"))
         case .missing:
             context.progress.withLock { _ = $0.damaged.insert(name.text) }
             throw ArchiveError("\(context.store.location) lists \(name.text) but does not serve it")

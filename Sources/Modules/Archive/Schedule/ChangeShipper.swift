@@ -2,9 +2,9 @@ import Glibc
 import MoonraftBase
 import MoonraftCryptography
 import MoonraftDisk
-import MoonraftNode
+import MoonraftModuleKit
 import MoonraftRaftCore
-import MoonraftReplica
+import MoonraftStateMachine
 import MoonraftThreads
 
 /// Archives the committed entries of the log. Confined to the thread `archive`.
@@ -27,7 +27,6 @@ final class ChangeShipper {
     private let wakeBases: () -> Void
     private let runInBackground: (@escaping @Sendable () -> Void) -> Void
     private let workers: StoreWorkers
-    private let calls: ReplicaCalls
     private var duty: WriterDuty
     /// Whether this member was the writer, and could write, at the last step.
     private var wasReady: (isWriter: Bool, mayWrite: Bool) = (false, false)
@@ -49,24 +48,23 @@ final class ChangeShipper {
     /// joined, because a buffer that grows to this size leaves several times as much with the allocator.
     private var small: [(name: ChangesName, frames: [UInt8])] = []
 
-    private var node: Node { context.node }
+    private var member: ArchivedMember { context.member }
     private var clock: ArchiveClock { context.clock }
-    private var applied: LogIndex { node.status.appliedIndex.load(ordering: .relaxed) }
+    private var applied: LogIndex { member.status.appliedIndex }
 
     /// - Parameters:
     ///   - wakeBases: called when the changes need a base backup, or room.
     ///   - runInBackground: starts work for which the next changes must not wait.
     ///   - propose: as in ``WriterDuty``; by default, the node's.
     init(
-        _ context: ArchiveContext, wakeBases: @escaping () -> Void, propose: (([UInt8]) -> Void)? = nil,
+        _ context: ArchiveContext, wakeBases: @escaping () -> Void, swap: ((NamedRecord, [UInt8]) -> Void)? = nil,
         runInBackground: @escaping (@escaping @Sendable () -> Void) -> Void = { pool.submit($0) }
     ) {
         self.context = context
         self.runInBackground = runInBackground
         self.wakeBases = wakeBases
         workers = context.makeWorkers()
-        calls = ReplicaCalls(node: context.node)
-        duty = WriterDuty(context, propose: propose ?? ReplicaCalls(node: context.node).propose)
+        duty = WriterDuty(context, swap: swap)
         confirmation = UploadConfirmation(context)
     }
 
@@ -84,7 +82,7 @@ final class ChangeShipper {
         }
         if exchange(&wasReady, with: ready) != ready { wakeBases() }
         confirmation.confirmIfDue(on: workers)
-        if let index = end?.index ?? context.record?.report.index { node.noteConsumed(index) }
+        if let index = end?.index ?? context.record?.report.index { member.log.release(through: index) }
         report()
         context.publishStatus()
         return due > now ? min(due, clock.now() + Self.maxPause) : clock.now() + Self.maxPause
@@ -94,7 +92,7 @@ final class ChangeShipper {
     func finish() {
         if context.options.changeInterval == .zero { return }
         if let writer = context.record?.member, writer != context.view().member {
-            if writer != 0, !context.view().reachable.contains(writer), node.status.serving != .evicted {
+            if writer != 0, !context.view().reachable.contains(writer), member.status.serving != .evicted {
                 context.warnOfUnarchivedChanges(because: "their writer cannot be reached")
             }
             return
@@ -114,11 +112,11 @@ final class ChangeShipper {
 
     /// What keeps the writes of clients from being restorable, although no upload has failed.
     private var reasonNotToShip: String? {
-        let serving = node.status.serving
+        let serving = member.status.serving
         // The cluster has no writes of clients yet, or it continues without this member.
         if serving.level == .administration || serving == .evicted { return nil }
         if !serving.isReadable { return "it does not serve clients (\(serving.name))" }
-        if node.status.hasCorruptAlarm { return "the alarm CORRUPT is active" }
+        if member.status.hasCorruptAlarm { return "the alarm CORRUPT is active" }
         if end == nil { return "it has not begun to write the archive" }
         return context.progress.withLock { $0.needsBase } ? "they cannot be restored without a new base backup" : nil
     }
@@ -170,7 +168,7 @@ final class ChangeShipper {
         if end == nil { end = try findEnd() }
         lacksEntries = false
         guard let archived = end?.index, applied > archived else { return }
-        let log = try calls.appliedLog(from: archived + 1)
+        let log = try member.log.entries(from: archived + 1)
         // One of these entries may have changed the recipients.
         if context.isOutdated() { return }
         if log.previousIndex > archived { try passEntries(missingFrom: log) }
@@ -182,12 +180,12 @@ final class ChangeShipper {
         guard let first = entries.first, let last = entries.last else { return }
         let recipients = try context.recipients()
         let name = ChangesName(
-            cluster: node.clusterID, time: log.newestSecond ?? clock.wallTime().wholeSeconds,
+            cluster: member.status.clusterID, time: log.newestSecond ?? clock.wallTime().wholeSeconds,
             revision: log.revision,
             timelineID: end.timelineID,
             writer: context.view().writer, indexes: first.index...last.index, checksum: ChangesName.checksum(of: last),
             isEncrypted: !recipients.isEmpty)
-        let frames = ChangeFrame.encode(entries, cluster: node.clusterID, runningHash: log.runningHash)
+        let frames = ChangeFrame.encode(entries, cluster: member.status.clusterID, runningHash: log.runningHash)
         if small.reduce(frames.count, { $0 + $1.frames.count }) > Self.maxSmallBytes { try merge() }
         let digest = try write([frames], as: name, for: recipients)
         if frames.count <= Self.maxReadBackBytes { try confirmation.readBack(name, expecting: digest, on: workers) }
@@ -205,7 +203,7 @@ final class ChangeShipper {
         guard let timeline = try context.scanForWriting(on: workers)?.timeline else { return nil }
         let end = ArchiveEnd(of: timeline)
         if end.index > 0 { return end }
-        return ArchiveEnd(timelineID: end.timelineID, index: try calls.appliedLog(from: applied).forkIndex)
+        return ArchiveEnd(timelineID: end.timelineID, index: try member.log.entries(from: applied).forkIndex)
     }
 
     /// Moves `end` past the entries that this member lacks. After a restart or a snapshot another member may still have them, so
@@ -222,7 +220,7 @@ final class ChangeShipper {
             let text =
                 "the archive of backups has a gap: it lacks the entries \(end.index + 1) to \(index), which this member no "
                 + "longer has in memory; a base backup will follow the gap"
-            node.report(.note(.warning, text))
+            member.events.log(.note(.warning, text))
         }
         self.end = ArchiveEnd(timelineID: end.timelineID, index: index)
         wakeBases()
@@ -232,7 +230,7 @@ final class ChangeShipper {
     ///
     /// - Returns: the SHA-256 of the object.
     private func write(_ parts: [[UInt8]], as name: ChangesName, for recipients: [AgeRecipient]) throws -> [UInt8] {
-        let reserve = node.status.backendBytesInUse.load(ordering: .relaxed)
+        let reserve = member.status.databaseBytesInUse
         return try workers.run { [context] job in
             try context.store.checkSpace(for: parts.reduce(reserve) { $0 + UInt64($1.count) })
             return try context.store.write(name.text, for: recipients) { append in

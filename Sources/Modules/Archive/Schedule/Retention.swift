@@ -1,6 +1,6 @@
 import MoonraftBase
 import MoonraftDisk
-import MoonraftNode
+import MoonraftModuleKit
 
 /// Deletes base backups and their changes, but only after a newer backup has been read back. Confined to the thread `backup`.
 ///
@@ -63,7 +63,7 @@ final class Retention {
         let removed = try remove(chosen, plan)
         for name in removed {
             let text = "the volume of \(context.store.location) is full, so the backup \(name.text) was deleted early"
-            context.node.report(.note(.warning, text))
+            context.member.events.log(.note(.warning, text))
         }
         return removed == chosen
     }

@@ -21,6 +21,7 @@
 // It deletes no backup once it has learned of its successor, and before that only what has expired.
 
 import MoonraftBase
+import MoonraftModuleKit
 import MoonraftRaftCore
 import MoonraftStateMachine
 import MoonraftWire
@@ -102,14 +103,15 @@ struct WriterDuty {
     static let reportPause = Duration.seconds(2)
 
     private let context: ArchiveContext
-    private let propose: ([UInt8]) -> Void
+    private let swap: (NamedRecord, [UInt8]) -> Void
     private var choice = WriterChoice()
     private var reportAt = Instant.distantPast
 
     /// - Parameter propose: puts a command into the log, and waits a moment for it. The next step repeats one that is lost.
-    init(_ context: ArchiveContext, propose: @escaping ([UInt8]) -> Void) {
+    init(_ context: ArchiveContext, swap: ((NamedRecord, [UInt8]) -> Void)?) {
         self.context = context
-        self.propose = propose
+        // The uploads of committed entries must go on without a quorum.
+        self.swap = swap ?? { context.member.records.compareAndSwap($0, to: $1, waitingAtMost: .seconds(1)) }
     }
 
     mutating func nameWriter() {
@@ -131,13 +133,13 @@ struct WriterDuty {
     }
 
     private mutating func change(_ decide: (WriterRecord, _ applied: LogIndex, inout WriterDuty) -> WriterRecord?) {
-        guard context.isShared, context.mayWrite, context.node.status.hasLeader else { return }
+        guard context.isShared, context.mayWrite, context.member.status.hasLeader else { return }
         let stored = context.storedRecord
         let record = WriterRecord(stored, lineage: context.view().firstTimelineID)
-        guard let next = decide(record, context.node.status.appliedIndex.load(ordering: .relaxed), &self) else {
+        guard let next = decide(record, context.member.status.appliedIndex, &self) else {
             return
         }
-        propose(Command.record(replacing: stored, with: next.proto.encoded))
+        swap(stored, next.proto.encoded)
     }
 }
 

@@ -1,7 +1,7 @@
 import CMoonraftSupport
 import Glibc
 import MoonraftDisk
-import MoonraftNode
+import MoonraftModuleKit
 
 /// An archive in a directory, which may be on another machine.
 struct DirectoryStore: ObjectStore {

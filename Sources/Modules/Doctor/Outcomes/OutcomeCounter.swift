@@ -3,7 +3,7 @@ import MoonraftAPI
 import MoonraftAdminWire
 import MoonraftBase
 import MoonraftMVCC
-import MoonraftNode
+import MoonraftModuleKit
 import MoonraftRPC
 import MoonraftThreads
 import NIOCore
@@ -59,9 +59,9 @@ final class OutcomeCounter: TroubleObserver {
     /// The slowest first.
     private var slowest: [SlowCall] = []
 
-    init(observing context: LoopContext) {
+    init(observing context: LoopContext, _ store: MVCCStore) {
         self.context = context
-        store = context.node.store
+        self.store = store
         requests = context.observer
         requests.sampleBudget = Self.sampleBudget
         requests.floor = Self.minSlowest
@@ -79,6 +79,12 @@ final class OutcomeCounter: TroubleObserver {
     }
 
     func failed(_ call: ServerCall, _ status: RPCStatus) { note(call, status, time: .zero) }
+
+    func warned(_ call: ServerCall, _ warning: String) { noticed(.warning, in: call, warning) }
+
+    func renewedTooLate(_ call: ServerCall, lease: Int64) {
+        noticed(.lateRenewal, in: call, "lease \(lease.hexadecimal)")
+    }
 
     func noticed(_ trouble: SilentTrouble, in call: ServerCall, _ message: String) {
         note(trouble, in: call, message, isSampled: false)

@@ -72,6 +72,26 @@ extension Repetitions.Fingerprint {
     }
 }
 
+/// A sign that a client does not get what it wants, although its calls succeed.
+package enum SilentTrouble: Hashable, Sendable {
+    /// The comparisons of a transaction have failed again on the same key.
+    case conflict
+    /// A write has stored what its keys had a moment ago.
+    case unchangedWrite
+    /// The same read again, although its key has not changed.
+    case polling
+    /// The same read of a large range again.
+    case relisting
+    /// A watch of the same key again.
+    case rewatching
+    /// A plugin has warned in a trailer, which most clients never show.
+    case warning
+    /// A lease was renewed after it had ended.
+    case lateRenewal
+    /// A lease that was being renewed has expired, although its client is connected.
+    case lostLease
+}
+
 // When a sign of silent trouble is more than a healthy client shows, and what to say about it.
 
 extension SilentTrouble {

@@ -2,10 +2,8 @@ import DequeModule
 import MoonraftAdminWire
 import MoonraftBase
 import MoonraftModuleKit
-import MoonraftNode
 import MoonraftProgress
 import MoonraftRaftCore
-import MoonraftReplica
 import MoonraftStateMachine
 import Synchronization
 

@@ -4,7 +4,7 @@ import Logging
 import MoonraftAdminWire
 import MoonraftBase
 import MoonraftDisk
-import MoonraftNode
+import MoonraftModuleKit
 import MoonraftThreads
 import MoonraftWire
 import Synchronization
@@ -28,13 +28,13 @@ final class EventFile: Sendable {
     private let endings = Mailbox<Ending>(capacity: 1)
     private let isOpen = Atomic(false)
 
-    /// The node has locked the data directory.
-    init(_ node: Node, logger: Logger) {
-        path = node.options.dataDirectory + "/member/events"
+    /// The member has locked the data directory.
+    init(_ member: MemberStatus, logger: Logger) {
+        path = member.dataDirectory + "/member/events"
         self.logger = logger
         let last = read()
         annotations.start(
-            as: node.memberID, after: last?.marks ?? [], crash: last?.crash(seenBy: current), at: secondsSince1970())
+            as: member.id, after: last?.marks ?? [], crash: last?.crash(seenBy: current), at: secondsSince1970())
     }
 
     /// Begins to write the file.

@@ -147,20 +147,20 @@ final class ReviewThread: Sendable {
 
     init(_ member: MemberHandle) { self.member = member }
 
-    var findings: Findings? { own.withLock { $0 } ?? Findings(member.record(Findings.recordName)) }
+    var findings: Findings? { own.withLock { $0 } ?? Findings(member.records[Findings.recordName]) }
 
     /// Whether revisions arrive from etcd, and can be read.
-    var isCopy: Bool { member.node.status.serving == .readOnly && followsEtcd }
+    var isCopy: Bool { member.status.serving == .readOnly && followsEtcd }
 
     private var followsEtcd: Bool { Moonraftpb_LinkState(member).direction == .fromEtcd }
-    private var isLeader: Bool { member.node.status.leader.load(ordering: .relaxed) == member.node.memberID.rawValue }
+    private var isLeader: Bool { member.status.isLeader }
 
     func start() {
         member.subscribe(as: "review-events") { [wakeUps] _ in _ = wakeUps.offer(()) }
         let started = OwnedThread(name: "policy-review", nice: OwnedThread.bulkNice) { [self] in
             while !isStopped.load(ordering: .relaxed) {
                 if isLeader, isCopy { review() }
-                if isLeader, member.node.status.serving == .yes, var ended = findings, !ended.isEnded {
+                if isLeader, member.status.serving == .yes, var ended = findings, !ended.isEnded {
                     ended.isEnded = true
                     store(ended)
                 }
@@ -179,16 +179,16 @@ final class ReviewThread: Sendable {
 
     /// Returns when this member no longer leads, when the policies have changed, or when the last revision of etcd is judged.
     private func review() {
-        let node = member.node
-        guard let holder = member.plugins?.holder, let reader = try? node.makeReader() else { return }
-        let review = Review(holder.current, node.store, reader: reader, continuing: findings, now: secondsSince1970())
+        guard let holder = member.plugins?.holder, let reader = try? member.store.makeReader() else { return }
+        let review = Review(
+            holder.current, member.store.keys, reader: reader, continuing: findings, now: secondsSince1970())
         var imported = review.findings.lastRevision
         var nextStore = Instant.now
         defer { own.withLock { $0 = nil } }
         while !isStopped.load(ordering: .relaxed), isLeader, holder.current === review.set {
             // In this order, because the revisions after a cut-over are not etcd's.
-            let revision = node.store.currentRevision
-            let serving = node.status.serving
+            let revision = member.store.keys.currentRevision
+            let serving = member.status.serving
             if serving == .readOnly { imported = revision }
             let isBusy = (serving == .readOnly || serving == .yes) && review.step(through: imported)
             var findings = review.findings
@@ -205,8 +205,8 @@ final class ReviewThread: Sendable {
 
     /// If that fails, the next attempt follows with newer findings.
     private func store(_ findings: Findings) {
-        let record = member.record(Findings.recordName)
-        if Findings(record) != findings { member.compareAndSwap(record, to: findings.encoded) }
+        let record = member.records[Findings.recordName]
+        if Findings(record) != findings { member.records.compareAndSwap(record, to: findings.encoded) }
     }
 
     private func pause(_ time: Duration) {

@@ -1,24 +1,51 @@
 import ArgumentParser
-import FoundationEssentials
 import MoonraftAPI
 import MoonraftCryptography
 import MoonraftDisk
+import MoonraftModuleKit
 import MoonraftSettings
 import MoonraftTOML
 import MoonraftText
 
-struct InitCommand: ParsableCommand {
-    static let configuration = CommandConfiguration(
-        commandName: "init", abstract: "Write the settings, certificates and keys of a new cluster.",
-        discussion: """
-            The cluster has TLS, an administrator, compaction, encrypted backups and an audit log. Run this command on a \
-            machine that is not a member. It overwrites nothing.
+extension Program {
+    /// `moonraft init`, with the options of the modules.
+    static var initCommand: any ParsableCommand.Type {
+        func join<First: InitPart, Second: InitPart>(_: First.Type, _: Second.Type) -> any InitPart.Type {
+            InitParts<First, Second>.self
+        }
+        func command<Parts: InitPart>(_: Parts.Type) -> any ParsableCommand.Type { InitCommand<Parts>.self }
+        var parts: any InitPart.Type = NoInitPart.self
+        for module in modules { if let part = module.initPart { parts = join(parts, part) } }
+        return command(parts)
+    }
+}
 
-            EXAMPLE:
-              moonraft init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3
-            """)
+private struct NoInitPart: InitPart { func add(to plan: inout ClusterPlan) {} }
 
-    private static let tokenBytes = 8
+private struct InitParts<First: InitPart, Second: InitPart>: InitPart {
+    @OptionGroup var first: First
+    @OptionGroup var second: Second
+
+    func add(to plan: inout ClusterPlan) throws {
+        try first.add(to: &plan)
+        try second.add(to: &plan)
+    }
+}
+
+private struct InitCommand<Parts: InitPart>: ParsableCommand {
+    static var configuration: CommandConfiguration {
+        CommandConfiguration(
+            commandName: "init", abstract: "Write the settings, certificates and keys of a new cluster.",
+            discussion: """
+                The cluster has TLS, an administrator, compaction, encrypted backups and an audit log. Run this command on a \
+                machine that is not a member. It overwrites nothing.
+
+                EXAMPLE:
+                  moonraft init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3
+                """)
+    }
+
+    private static var tokenBytes: Int { 8 }
 
     private static func usersFile(rootHash: String) -> String {
         """
@@ -41,11 +68,7 @@ struct InitCommand: ParsableCommand {
             valueName: "member"))
     var members: [String]
 
-    @Option(
-        help: ArgumentHelp(
-            "s3://BUCKET/PREFIX, or a directory that all members share. By default, each member keeps an archive in "
-                + "\(ClusterPlan.packageBackupDirectory).", valueName: "archive"))
-    var backup: String?
+    @OptionGroup var parts: Parts
 
     @Option(help: ArgumentHelp("Each member keeps its data below this directory.", valueName: "directory"))
     var dataDir = ClusterPlan.packageDataDirectory
@@ -62,9 +85,7 @@ struct InitCommand: ParsableCommand {
                 message: "\(directory.root) is not empty, and nothing is overwritten; name another directory with --dir"
             )
         }
-        let backupKey = AgeIdentity()
-        let text = plan.file(
-            token: Hex.encode(Secret.random(Self.tokenBytes)), recipient: AgeRecipient(of: backupKey).text)
+        let text = plan.file(token: Hex.encode(Secret.random(Self.tokenBytes)))
         let loaded = try directory.members(in: text)
         let warnings = try loaded.flatMap { try ConfigurationReview(of: $0).run() }
         for warning in Set(warnings).sorted() { warn("warning: \(warning)") }
@@ -75,7 +96,7 @@ struct InitCommand: ParsableCommand {
         }
         let issuer = try Issuer(creatingFor: directory, validFor: validity.validFor.value)
         var files = issuer.authorityFiles
-        if plan.hasArchive { files.append(.init("private/backup.key", backupKey.fileText.utf8)) }
+        files += plan.privateFiles.map { .init("private/\($0)", $1.utf8) }
         files.append(.init("shared/users.toml", Self.usersFile(rootHash: hash).utf8))
         files.append(.init("private/root.password", "\(password)\n".utf8))
         for member in loaded { files += try issuer.files(ofMember: member.configuration, furtherHosts: hosts.names) }
@@ -87,21 +108,10 @@ struct InitCommand: ParsableCommand {
     }
 
     private func plan() throws -> ClusterPlan {
-        guard !dataDir.isEmpty, backup != "" else {
-            throw ConfigurationError(message: "--data-dir and --backup must not be empty")
-        }
-        if let backup, PathResolver.resemblesURL(backup), backup.contains("@") {
-            throw ConfigurationError(
-                message: "--backup must not contain credentials; give them to the members in the variables of AWS")
-        }
-        // In the file, a relative path would start somewhere else than on this command line.
-        func absolute(_ path: String) -> String { URL(filePath: path).absoluteURL.standardized.path }
+        guard !dataDir.isEmpty else { throw ConfigurationError(message: "--data-dir must not be empty") }
         var plan = try ClusterPlan(members: members)
-        plan.dataDirectory = absolute(dataDir)
-        plan.sharedArchive = backup.map { PathResolver.resemblesURL($0) ? $0 : absolute($0) }
-        plan.hasConsole = Program.settings.byKey["clients.console"] != nil
-        // With --backup, a server without an archive rejects the file instead of ignoring the option.
-        plan.hasArchive = Program.settings.byKey["backup.folder"] != nil || backup != nil
+        plan.dataDirectory = ClusterPlan.path(fromArgument: dataDir)
+        try parts.add(to: &plan)
         return plan
     }
 
@@ -118,11 +128,9 @@ struct InitCommand: ParsableCommand {
                  moonctl context import \(ShellWord.quoted(directory.path("users/root/context.toml")))
                  moonctl --context \(ShellWord.quoted(directory.name)) doctor
 
-            Give private/ to no member, and keep a copy in a safe place. No backup can be read without it.
+            Give private/ to no member, and keep a copy in a safe place.
             """)
-        if plan.hasArchive, plan.sharedArchive == nil {
-            print("The backups stay on the members' machines. See [backup] in moonraft.toml for a bucket.")
-        }
+        for note in plan.notes { print(note) }
     }
 }
 

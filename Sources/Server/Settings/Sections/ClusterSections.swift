@@ -11,7 +11,7 @@ package struct MemberSection: SettingsSection {
     package let summary = "This member's name and data directory."
 
     package let name = Setting.string(
-        "member.name", default: nodeDefaults.name, flag: "name",
+        "member.name", sets: \NodeOptions.name, flag: "name",
         """
         Name of this member, shown in member lists and used in cluster.initial. Unique in a cluster.
         """
@@ -138,7 +138,7 @@ package struct ClusterSection: SettingsSection {
         """
     ).belonging(to: .member, .startOnly)
     package let initialToken = Setting.string(
-        "cluster.initial-token", default: nodeDefaults.clusterToken, flag: "initial-cluster-token",
+        "cluster.initial-token", sets: \NodeOptions.clusterToken, flag: "initial-cluster-token",
         """
         Used to derive the cluster id at the first start, so two clusters with the same addresses never mix. A member that \
         joins or has data needs none.
@@ -177,7 +177,7 @@ package struct ClusterSection: SettingsSection {
         release during an upgrade, and every member can go back. It never lowers the level.
         """)
     package let awaitsMigration = Setting.boolean(
-        "cluster.await-migration",
+        "cluster.await-migration", sets: \NodeOptions.replica.awaitsMigration,
         """
         While the cluster has no data, it serves only `moonctl migrate`, and is not ready. No client can then \
         mistake it for the etcd that it will replace.
@@ -197,7 +197,7 @@ package struct ClusterSection: SettingsSection {
         """
     ).belonging(to: .member, .startOnly)
     package let strictReconfigurationCheck = Setting.boolean(
-        "cluster.strict-reconfig-check", default: ReplicaConfiguration().strictReconfiguration,
+        "cluster.strict-reconfig-check", sets: \NodeOptions.replica.strictReconfiguration,
         flag: "strict-reconfig-check",
         """
         Rejects membership changes that would leave too few started and connected members for a quorum. Disable it \
@@ -205,7 +205,7 @@ package struct ClusterSection: SettingsSection {
         """
     ).belonging(to: .cluster, .restart)
     package let maxLearners = Setting.integer(
-        "cluster.max-learners", default: ReplicaConfiguration().maxLearners, in: 1...64, unit: "members",
+        "cluster.max-learners", sets: \NodeOptions.replica.maxLearners, in: 1...64, unit: "members",
         flag: "max-learners",
         """
         Maximum number of learners (non-voting members). The leader replicates all data to each of them. The \
@@ -213,7 +213,7 @@ package struct ClusterSection: SettingsSection {
         """
     ).belonging(to: .cluster, .restart)
     package let bootstrapWait = Setting.duration(
-        "cluster.founding-wait", default: ReplicaConfiguration().bootstrapWait, in: .zero...(.seconds(86_400)),
+        "cluster.founding-wait", sets: \NodeOptions.replica.bootstrapWait, in: .zero...(.seconds(86_400)),
         """
         How long an initial member with an empty data directory waits to hear from all other members before it \
         votes. They report whether it has lost its data, which a member that is down cannot do. 0s waits until all \
@@ -243,13 +243,13 @@ package struct RaftSection: SettingsSection {
         """
     ).belonging(to: .cluster, .restart)
     package let preVote = Setting.boolean(
-        "raft.pre-vote", default: nodeDefaults.preVote, flag: "pre-vote",
+        "raft.pre-vote", sets: \NodeOptions.preVote, flag: "pre-vote",
         """
         Asks for votes before incrementing the term, so a partitioned member does not disrupt the leader.
         """
     ).belonging(to: .cluster, .restart)
     package let offersCommits = Setting.boolean(
-        "raft.commit-offers", default: ReplicaConfiguration().offersCommits,
+        "raft.commit-offers", sets: \NodeOptions.replica.offersCommits,
         """
         Saves a round trip for writes through a follower, if three voters are distant and their disks are fast. \
         Linearizable reads then also wait while a disk pauses. The leader's setting applies.

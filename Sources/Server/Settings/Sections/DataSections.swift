@@ -1,6 +1,7 @@
 // The settings for stored data: files, history, leases and watches.
 
 import MoonraftAPIOptions
+import MoonraftNode
 import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftStorage
@@ -9,13 +10,13 @@ package struct StorageSection: SettingsSection {
     package let summary = "The write-ahead log and the backend."
 
     package let walSegmentBytes = Setting.size(
-        "storage.wal-segment-size", default: WALConfiguration().segmentBytes, in: (1 << 20)...(1 << 30),
+        "storage.wal-segment-size", sets: \NodeOptions.wal.segmentBytes, in: (1 << 20)...(1 << 30),
         """
         Size of a write-ahead log segment. It is preallocated, so a write does not change metadata. Must hold the \
         largest request.
         """)
     package let backendBatchInterval = Setting.duration(
-        "storage.backend-batch-interval", default: ReplicaConfiguration().backendInterval,
+        "storage.backend-batch-interval", sets: \NodeOptions.replica.backendInterval,
         in: .milliseconds(1)...(.seconds(60)),
         flag: Setting.Flag("backend-batch-interval", zeroIsDefault: true),
         """
@@ -23,7 +24,7 @@ package struct StorageSection: SettingsSection {
         A longer interval saves disk writes and lengthens the replay after a crash.
         """)
     package let backendBatchLimit = Setting.integer(
-        "storage.backend-batch-limit", default: ReplicaConfiguration().backendBatchRecords, in: 1...10_000_000,
+        "storage.backend-batch-limit", sets: \NodeOptions.replica.backendBatchRecords, in: 1...10_000_000,
         unit: "records",
         flag: Setting.Flag("backend-batch-limit", zeroIsDefault: true),
         """
@@ -31,7 +32,7 @@ package struct StorageSection: SettingsSection {
         uncommitted records.
         """)
     package let compression = Setting.boolean(
-        "storage.compression", default: BackendConfiguration().compression,
+        "storage.compression", sets: \NodeOptions.backend.compression,
         """
         Whether values are compressed in the database where that saves space. A change affects new records, and \
         the next defragmentation converts the others.
@@ -51,7 +52,7 @@ package struct StorageSection: SettingsSection {
         itself. At least the quota. If it is not set, it grows to twice the quota.
         """)
     package let readerTimeout = Setting.duration(
-        "storage.reader-timeout", default: BackendConfiguration().readerTimeout, in: .seconds(1)...(.seconds(3600)),
+        "storage.reader-timeout", sets: \NodeOptions.backend.readerTimeout, in: .seconds(1)...(.seconds(3600)),
         """
         Time without progress after which a long read of the database is ended: a backup into a directory that \
         hangs, or a snapshot that a client or member does not take. The database cannot reuse pages during \
@@ -95,14 +96,14 @@ package struct CompactionSection: SettingsSection {
         """
     ).belonging(to: .cluster, .live)
     package let batchLimit = Setting.integer(
-        "compaction.batch-limit", default: ReplicaConfiguration().compactionBatch, in: 1...1_000_000, unit: "revisions",
+        "compaction.batch-limit", sets: \NodeOptions.replica.compactionBatch, in: 1...1_000_000, unit: "revisions",
         flag: "compaction-batch-limit",
         """
         Revisions processed in one step of a compaction. Requests wait for at most one step. Up to 16 neighbours \
         in the database count as one, because they share their pages.
         """)
     package let sleepInterval = Setting.duration(
-        "compaction.sleep-interval", default: ReplicaConfiguration().compactionPause, in: .zero...(.seconds(10)),
+        "compaction.sleep-interval", sets: \NodeOptions.replica.compactionPause, in: .zero...(.seconds(10)),
         flag: "compaction-sleep-interval",
         """
         Pause between two steps of a compaction that delete, which leaves the disk to requests.
@@ -140,7 +141,7 @@ package struct WatchSection: SettingsSection {
     package let summary = "Watches."
 
     package let progressNotifyInterval = Setting.duration(
-        "watch.progress-notify-interval", default: APIOptions().progressNotifyInterval,
+        "watch.progress-notify-interval", sets: \APIOptions.progressNotifyInterval,
         in: .milliseconds(100)...(.seconds(86_400)),
         flag: "watch-progress-notify-interval",
         """

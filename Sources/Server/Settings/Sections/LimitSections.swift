@@ -7,7 +7,7 @@ package struct LimitsSection: SettingsSection {
     package let summary = "Bounds of requests and of the node's queues."
 
     package let maxRequestBytes = Setting.size(
-        "limits.max-request-bytes", default: APIOptions().maxRequestBytes, in: (1 << 10)...(512 << 20),
+        "limits.max-request-bytes", sets: \APIOptions.maxRequestBytes, in: (1 << 10)...(512 << 20),
         flag: "max-request-bytes",
         """
         Largest write request, as it is stored in the log. Large requests delay all others. A member stops if its \
@@ -37,12 +37,12 @@ package struct LimitsSection: SettingsSection {
         the memory of the machine. Less than 64MiB counts as 64MiB.
         """)
     package let maxResponseBytes = Setting.size(
-        "limits.max-response-bytes", default: APIOptions().maxResponseBytes, in: (1 << 20)...Int(Int32.max),
+        "limits.max-response-bytes", sets: \APIOptions.maxResponseBytes, in: (1 << 20)...Int(Int32.max),
         """
         Largest response. The default is gRPC's maximum. A large range is sent in parts, so it needs little memory.
         """)
     package let eventBusQueue = Setting.integer(
-        "limits.event-bus-queue", default: APIOptions().eventQueueLength, in: 16...10_000_000, unit: "events",
+        "limits.event-bus-queue", sets: \APIOptions.eventQueueLength, in: 16...10_000_000, unit: "events",
         """
         Events that may wait for one subscriber. Beyond this limit the subscriber gets a gap marker and reads \
         history instead.
@@ -109,36 +109,36 @@ package struct TransportSection: SettingsSection {
         Threads that serve connections. 0 means the number of cores minus one, at least one and at most four.
         """)
     package let maxConcurrentStreams = Setting.integer(
-        "transport.max-concurrent-streams", default: ConnectionLimits().maxConcurrentStreams,
+        "transport.max-concurrent-streams", sets: \ConnectionLimits.maxConcurrentStreams,
         in: 1...Int(UInt32.max),
         unit: "streams", flag: "max-concurrent-streams",
         """
         Calls that may be open on one connection. etcd allows any number; this bounds the memory one client can take.
         """)
     package let unreadBytes = Setting.size(
-        "transport.unread-bytes", default: ConnectionLimits().unreadBytes, in: (1 << 20)...(16 << 30),
+        "transport.unread-bytes", sets: \ConnectionLimits.unreadBytes, in: (1 << 20)...(16 << 30),
         """
         Response bytes that one connection may leave unread. Large reads wait while half of this limit is used. \
         Beyond the limit, other responses of 4 KiB or more are dropped until the client reads.
         """)
     package let headerListBytes = Setting.size(
-        "transport.header-list-size", default: ConnectionLimits().headerListBytes, in: (4 << 10)...(16 << 20),
+        "transport.header-list-size", sets: \ConnectionLimits.headerListBytes, in: (4 << 10)...(16 << 20),
         """
         Decoded size of the headers of one request. The default allows large tokens but no compression bomb.
         """)
     package let requestTimeout = Setting.duration(
-        "transport.request-timeout", default: ConnectionLimits().requestTimeout,
+        "transport.request-timeout", sets: \ConnectionLimits.requestTimeout,
         in: .milliseconds(100)...(.seconds(3600)),
         """
         Time in which a request must arrive completely once it has begun.
         """)
     package let idleTimeout = Setting.duration(
-        "transport.idle-timeout", default: ConnectionLimits().idleTimeout, in: .zero...(.seconds(86_400)),
+        "transport.idle-timeout", sets: \ConnectionLimits.idleTimeout, in: .zero...(.seconds(86_400)),
         """
         Time without any call after which a connection is closed gracefully. 0s means never, as in etcd.
         """)
     package let drainTimeout = Setting.duration(
-        "transport.drain-timeout", default: ConnectionLimits().drainTimeout, in: .zero...(.seconds(600)),
+        "transport.drain-timeout", sets: \ConnectionLimits.drainTimeout, in: .zero...(.seconds(600)),
         """
         Time that open calls have to finish when the node stops.
         """)
@@ -148,20 +148,20 @@ package struct KeepaliveSection: SettingsSection {
     package let summary = "Liveness probes on client connections."
 
     package let minimumTime = Setting.duration(
-        "keepalive.min-time", default: KeepaliveLimits().minimumTime, in: .zero...(.seconds(86_400)),
+        "keepalive.min-time", sets: \KeepaliveLimits.minimumTime, in: .zero...(.seconds(86_400)),
         flag: "grpc-keepalive-min-time",
         """
         Shortest time between two pings of a client. A client that pings more often is disconnected with \
         "too_many_pings".
         """)
     package let interval = Setting.duration(
-        "keepalive.interval", default: KeepaliveLimits().interval, in: .zero...(.seconds(604_800)),
+        "keepalive.interval", sets: \KeepaliveLimits.interval, in: .zero...(.seconds(604_800)),
         flag: "grpc-keepalive-interval",
         """
         Time without activity after which the node pings a client, to find dead connections. 0s means never.
         """)
     package let timeout = Setting.duration(
-        "keepalive.timeout", default: KeepaliveLimits().timeout, in: .zero...(.seconds(86_400)),
+        "keepalive.timeout", sets: \KeepaliveLimits.timeout, in: .zero...(.seconds(86_400)),
         flag: "grpc-keepalive-timeout",
         """
         Time a client has to acknowledge a ping before its connection is closed. 0s means that it is not closed.

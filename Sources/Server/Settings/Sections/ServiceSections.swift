@@ -24,14 +24,15 @@ package struct AuthSection: SettingsSection {
         }.joined(separator: ",")
     }
     package let tokenSeconds = Setting.integer(
-        "auth.token-ttl", default: Int(nodeDefaults.tokenLifetime.wholeSeconds), in: 1...31_536_000, unit: "seconds",
+        "auth.token-ttl", default: Int(NodeOptions.defaults.tokenLifetime.wholeSeconds), in: 1...31_536_000,
+        unit: "seconds",
         flag: "auth-token-ttl",
         """
         How long a simple token stays valid after its last use.
         """
     ).belonging(to: .cluster, .restart)
     package let bcryptCost = Setting.integer(
-        "auth.bcrypt-cost", default: APIOptions().passwordCost, in: 4...31, unit: "doublings",
+        "auth.bcrypt-cost", sets: \APIOptions.passwordCost, in: 4...31, unit: "doublings",
         flag: Setting.Flag("bcrypt-cost", beyondBounds: .useDefault),
         """
         bcrypt cost of new password hashes. Each increment doubles the time of a login; 10 takes about 60 ms.
@@ -43,7 +44,7 @@ package struct AuthSection: SettingsSection {
         afterwards doctor names differences. If it enables authentication, a member serves no clients without.
         """)
     package let allowsAnonymousStatusAndKeepAlive = Setting.boolean(
-        "auth.anonymous-status-and-keepalive",
+        "auth.anonymous-status-and-keepalive", sets: \APIOptions.allowsAnonymousStatusAndKeepAlive,
         flag: "anonymous-status-and-keepalive",
         """
         Serves Status and LeaseKeepAlive without a login, as etcd did up to 3.5.16. RabbitMQ and etcd grpc-proxy need \
@@ -51,7 +52,7 @@ package struct AuthSection: SettingsSection {
         """
     ).belonging(to: .cluster, .restart)
     package let passwordChangeEndsWatches = Setting.boolean(
-        "auth.password-change-ends-watches", default: APIOptions().passwordChangeEndsWatches,
+        "auth.password-change-ends-watches", sets: \APIOptions.passwordChangeEndsWatches,
         flag: "password-change-ends-watches",
         """
         Ends the running watches of a user whose password changes. With false, as in etcd, whoever knew the old \
@@ -89,13 +90,13 @@ package struct LogSection: SettingsSection {
         Requests that take longer are logged, without their values. 0s logs none.
         """)
     package let slowApply = Setting.duration(
-        "log.slow-apply", default: nodeDefaults.slowApplyTime, in: .zero...(.seconds(3600)),
+        "log.slow-apply", default: NodeOptions.defaults.slowApplyTime, in: .zero...(.seconds(3600)),
         flag: "warning-apply-duration",
         """
         Batches that take longer to apply are logged and emit an event. 0s logs none.
         """)
     package let slowDisk = Setting.duration(
-        "log.slow-disk", default: nodeDefaults.slowDiskTime, in: .zero...(.seconds(3600)),
+        "log.slow-disk", default: NodeOptions.defaults.slowDiskTime, in: .zero...(.seconds(3600)),
         """
         Log syncs and database commits that take longer are logged and emit an event. 0s logs none.
         """)

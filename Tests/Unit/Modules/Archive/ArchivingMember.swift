@@ -10,6 +10,7 @@ import Synchronization
 import Testing
 
 @testable import MoonraftArchive
+@testable import MoonraftModuleKit
 @testable import MoonraftSnapshots
 @testable import MoonraftTestBasics
 
@@ -99,10 +100,11 @@ final class ArchivingMember {
             options: nodeOptions, report: { event in world.events.withLock { $0.append(event) } },
             fatal: { fatalError($0) })
         node.start(sinks: [world])
-        let context = ArchiveContext(options, store: store, node: node, clock: world.clock) {
+        let context = ArchiveContext(options, store: store, member: ArchivedMember(node), clock: world.clock) {
             world.view(of: node)
         }
-        let changes = ChangeShipper(context, wakeBases: {}, propose: { [unowned self] in _ = try? apply($0) })
+        let changes = ChangeShipper(
+            context, wakeBases: {}, swap: { [unowned self] in _ = try? apply(Command.record(replacing: $0, with: $1)) })
         parts = (context, changes, BaseBackups(context))
         try #require(node.waitUntilReady(seconds: 60) && node.waitUntilPublished(seconds: 60))
     }
@@ -114,7 +116,7 @@ final class ArchivingMember {
     }
 
     /// Stops without that step. For the archive, this is a crash.
-    func halt() { _ = parts.take()?.context.node.stop() }
+    func halt() { _ = parts.take()?.context.member.status.node.stop() }
 
     func copyDisk() throws {
         try restart { try $0.copyItem(atPath: nodeOptions.dataDirectory, toPath: directory.path + "/copy") }
@@ -141,7 +143,7 @@ final class ArchivingMember {
     /// Applies a command in the next second, and returns the revision after it.
     @discardableResult
     func apply(_ command: [UInt8]) throws -> Int64 {
-        let node = try running().context.node
+        let node = try running().context.member.status.node
         pass(seconds: 1)
         var entry = command
         let previous = node.status.replicated.times.withLock { $0.newestSecond }
@@ -224,7 +226,7 @@ final class ArchivingMember {
     var second: Int64 { surroundings.second.load(ordering: .relaxed) }
 
     var appliedIndex: UInt64 {
-        get throws { try running().context.node.status.appliedIndex.load(ordering: .relaxed) }
+        get throws { try running().context.member.status.node.status.appliedIndex.load(ordering: .relaxed) }
     }
 
     var statistics: BackupStatistics {
@@ -236,7 +238,7 @@ final class ArchivingMember {
     }
 
     var node: Node {
-        get throws { try running().context.node }
+        get throws { try running().context.member.status.node }
     }
 
     /// The reason of each `backup failed`.
@@ -261,5 +263,13 @@ final class ArchivingMember {
     private func running() throws -> Parts {
         guard let parts else { throw ArchiveError("the member has stopped") }
         return parts
+    }
+}
+
+extension ArchivedMember {
+    init(_ node: Node) {
+        self.init(
+            status: MemberStatus(node), records: MemberRecords(node: node), events: MemberEvents(node: node),
+            log: MemberLog(node: node), snapshots: MemberSnapshots(node: node))
     }
 }

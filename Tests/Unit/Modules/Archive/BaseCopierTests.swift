@@ -9,6 +9,7 @@ import Synchronization
 import Testing
 
 @testable import MoonraftArchive
+@testable import MoonraftModuleKit
 @testable import MoonraftSnapshots
 
 @Suite struct BaseCopierTests {
@@ -51,7 +52,7 @@ import Testing
         let (node, isOver) = (try member.node, Flag())
         let writer = OwnedThread(name: "writer") {
             while !isOver.value.load(ordering: .relaxed) {
-                ReplicaCalls(node: node).propose(Command.encode(kind: .put, body: [10, 1, 65]))
+                MemberRecords(node: node).compareAndSwap(node.record("busy"), to: [1], waitingAtMost: .seconds(1))
             }
         }
         defer {

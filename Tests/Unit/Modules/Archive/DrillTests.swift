@@ -1,6 +1,7 @@
 import Testing
 
 @testable import MoonraftArchive
+@testable import MoonraftModuleKit
 
 struct DrillTests {
     private let member: ArchivingMember
@@ -9,7 +10,7 @@ struct DrillTests {
 
     @Test func aDrillPassesOnlyWithTheHashThatTheClusterRecorded() throws {
         try member.archive("key")
-        let hash = try ReplicaCalls(node: member.node).appliedLog(from: 1).runningHash
+        let hash = try ArchivedMember(member.node).log.entries(from: 1).runningHash
         let drill = try Drill.run(member.store.reader())
         #expect(drill.hash == hash && drill.keyCount == 1)
 

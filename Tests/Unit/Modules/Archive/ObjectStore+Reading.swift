@@ -23,8 +23,8 @@ extension ObjectStore {
         var options = ArchiveReader.Options { fatalError($0) }
         options.timelineID = timelineID
         options.identities = identities
-        options.node.backend.mapBytes = 64 << 20
-        options.node.wal.segmentBytes = 4 << 20
+        options.storage.backend.mapBytes = 64 << 20
+        options.storage.wal.segmentBytes = 4 << 20
         options.retries = .withoutSleep()
         return ArchiveReader(self, options)
     }

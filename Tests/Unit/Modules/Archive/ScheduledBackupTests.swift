@@ -31,7 +31,7 @@ import Testing
         options.retentionSeconds = 1
         let view = self.view(of: node)
         return Archiver(
-            options, store: DirectoryStore(location: directory.path + "/" + name), node: node
+            options, store: DirectoryStore(location: directory.path + "/" + name), member: ArchivedMember(node)
         ) { view }
     }
 

@@ -120,12 +120,14 @@ private final class Greeter: Module {
                     seen.withLock { $0.append("\(name) \(version)") }
                 }
             }
-            let first = member.record("a")
+            let first = member.records["a"]
             for value: UInt8 in [1, 2] {
-                member.compareAndSwap(first, to: [value]) { isSwapped in seen.withLock { $0.append("\(isSwapped)") } }
+                member.records.compareAndSwap(first, to: [value]) { isSwapped in
+                    seen.withLock { $0.append("\(isSwapped)") }
+                }
             }
             #expect(eventually { seen.withLock { $0.sorted() } == ["a 1", "false", "true"] })
-            #expect(member.record("a").value == [1])
+            #expect(member.records["a"].value == [1])
         }
     }
 

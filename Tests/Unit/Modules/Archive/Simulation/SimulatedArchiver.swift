@@ -46,7 +46,8 @@ final class SimulatedArchiver {
     private let context: ArchiveContext
     private let bases: BaseBackups
     private lazy var changes = ChangeShipper(
-        context, wakeBases: {}, propose: propose, runInBackground: { [unowned self] in backgroundWork.append($0) })
+        context, wakeBases: {}, swap: { [propose] in propose(Command.record(replacing: $0, with: $1)) },
+        runInBackground: { [unowned self] in backgroundWork.append($0) })
     private var backgroundWork: [@Sendable () -> Void] = []
     /// The threads that wait for a call of the store.
     private var busy: Set<Thread> = []
@@ -60,7 +61,7 @@ final class SimulatedArchiver {
         let clock = ArchiveClock(
             now: { Instant.distantPast + .seconds(world.state.second) },
             wallTime: { .seconds(world.state.wallSecond(of: id)) })
-        context = ArchiveContext(options, store: store, node: node, clock: clock) {
+        context = ArchiveContext(options, store: store, member: ArchivedMember(node), clock: clock) {
             var view = BackupView(
                 member: id, leader: world.state.leader, voters: SimulatedWorld.voters,
                 reachable: Set(world.state.peers(of: id)), peerInfo: node.peerInfo)

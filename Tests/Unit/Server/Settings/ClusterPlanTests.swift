@@ -1,25 +1,16 @@
-// The file that `moonraft init` writes loads without a warning. It always has the section of backups.
+// The file that `moonraft init` writes loads without a warning.
 
-import MoonraftModuleKit
-import MoonraftServer
 import MoonraftTOML
 import Testing
 
-@testable import MoonraftArchive
 @testable import MoonraftSettings
 @testable import MoonraftSettingsFixture
 
 @Suite struct ClusterPlanTests {
-    private let table = SettingTable(allModules)
-
-    private func file(of plan: ClusterPlan) -> String {
-        var plan = plan
-        plan.hasConsole = table.byKey["clients.console"] != nil
-        return plan.file(token: "t", recipient: "age1")
-    }
+    private let table = SettingTable.core
 
     private func member(_ name: String, of plan: ClusterPlan) throws -> NodeConfiguration {
-        let loaded = try table.load(file(of: plan), ["--member", name])
+        let loaded = try table.load(plan.file(token: "t"), ["--member", name])
         #expect(loaded.warnings.isEmpty)
         return loaded.configuration
     }
@@ -34,7 +25,7 @@ import Testing
     }
 
     @Test func aNewMemberTakesTheTableOfTheOldOneAndNobodyBootstrapsAgain() throws {
-        let first = try file(of: ClusterPlan(members: ["a=10.0.0.1", "b=10.0.0.2"]))
+        let first = try ClusterPlan(members: ["a=10.0.0.1", "b=10.0.0.2"]).file(token: "t")
         var text = first.replacing(
             "[[cluster.member]]\nname = \"b\"", with: "# Rack 2\n[[cluster.member]]\nname = \"b\"")
         for (new, old, staying) in [("c=10.0.0.1", "a", "b"), ("d=10.0.0.4", "c", "b"), ("e=10.0.0.5", nil, "b")] {
@@ -51,13 +42,5 @@ import Testing
         #expect(settings.exposedClientURLs.isEmpty && settings.exposedPeerURLs.isEmpty)
         #expect(settings.automaticCompaction == .periodic(.seconds(3600)))
         #expect(settings.member.dataDirectory == "/var/lib/moonraft/a")
-    }
-
-    @Test func eachMemberKeepsAWholeArchiveUnlessTheyShareOne() throws {
-        var plan = try ClusterPlan(members: ["a=10.0.0.1"])
-        #expect(try member("a", of: plan).backup.everyMember)
-        plan.sharedArchive = "s3://bucket/prefix"
-        let backup = try member("a", of: plan).backup
-        #expect(backup.directory == "s3://bucket/prefix" && !backup.everyMember)
     }
 }

@@ -5,7 +5,6 @@ import Glibc
 import Logging
 import MoonraftBase
 import MoonraftDisk
-import MoonraftMember
 import MoonraftNode
 import MoonraftPeering
 import MoonraftRPC

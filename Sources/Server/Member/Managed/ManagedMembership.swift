@@ -1,35 +1,32 @@
+import Glibc
 import Logging
 import MoonraftBase
-import MoonraftMember
-import MoonraftModuleKit
 import MoonraftNode
 import MoonraftSettings
 import MoonraftStateMachine
 import MoonraftTOML
+import MoonraftText
 
-/// `cluster.size`: the cluster adds, promotes, replaces and removes its members by itself.
-package final class ManagedMembershipModule: MembershipModule {
-    package static let settings: [any SettingsSection] = [MembershipSection()]
-
-    package static func makeManager(_ loaded: LoadedConfiguration, _ logger: Logger) -> any MembershipManager {
-        Manager(loaded, logger)
-    }
-
-    package init(_ member: MemberHandle) {}
-}
-
-private final class Manager: MembershipManager {
+/// Keeps the place of this process in its cluster, so no operator has to (`cluster.size`). The replica takes the leader's steps
+/// towards the wanted members (`Core/Replica/Managed`). This is the rest: it names them, waits for a place among them, and joins
+/// again after a removal. The main thread calls it, in this order.
+final class ManagedMembership {
     private let logger: Logger
     private let stopWait: Duration
     private let unusable = Rejoining.takeUnusableDirectory()
     private var members: WantedMembersWatch
 
+    /// Called before the process has other threads.
     init(_ loaded: LoadedConfiguration, _ logger: Logger) {
         self.logger = logger
         stopWait = loaded.managed.stopWait
         members = WantedMembersWatch(loaded, logger: logger)
     }
 
+    /// Blocks until the data directory may be opened.
+    ///
+    /// - Parameter started: tells the service manager that the process is up.
+    /// - Returns: nil if a signal asks the process to stop.
     func awaitPlace(_ file: inout ConfigurationWatch, _ signals: SignalWaiter, started: () -> Void) throws
         -> (loaded: LoadedConfiguration, formed: FormedPlace?)?
     {
@@ -45,8 +42,10 @@ private final class Manager: MembershipManager {
         return formed.map { (members.loaded, $0) }
     }
 
+    /// It may start the program again. If it returns, the process ends with the error.
     func startFailed(_ error: NodeStartError) throws { try Rejoining.restart(after: error, members.loaded, logger) }
 
+    /// Called about twice a second while the member runs, and after SIGHUP.
     func follow(_ file: ConfigurationWatch, _ member: RunningNode) {
         let size = members.loaded.managed.size
         _ = members.follow(file, isMember: true)
@@ -55,9 +54,10 @@ private final class Manager: MembershipManager {
         ForceRequest(members.loaded, logger).follow(hasLeader: member.hasLeader)
     }
 
+    /// Corrects what the member has taken from its file. It runs under the lock of the settings.
     func amend(_ settings: inout MemberSettings.State) {
         let wanted = members.loaded.configuration.wantedMembers
-        let size = MembershipSection().size.key
+        let size = MembershipSection.sizeKey
         settings.fileProblem = settings.fileProblem ?? members.problem
         settings.own.reload(from: members.loaded) { wanted == nil ? $0.key == size : $0.scope == .member }
         settings.own.configuration.wantedMembers = wanted
@@ -87,6 +87,9 @@ private final class Manager: MembershipManager {
         }
     }
 
+    /// Called when a member with `wantedMembers` has stopped because its cluster has removed it.
+    ///
+    /// - Parameter rejoins: false if a signal has asked the process to stop too.
     func memberWasRemoved(from cluster: UInt64, lineage: LineageSummary?, rejoins: Bool) throws {
         if rejoins { try Rejoining.restart(.removed(cluster, lineage: lineage), members.loaded, logger) }
         try RemovedMember.mark(
@@ -147,5 +150,35 @@ struct WantedMembersWatch {
 
     private func warn(of error: any Error) {
         logger.warning("the file has changed, but the wanted members stay", metadata: ["reason": "\(error)"])
+    }
+}
+
+/// Notices that the host names under which peers reach this member have ended. No member that returns could then find it.
+/// On Kubernetes, that tells an uninstallation, which deletes the Service, from a restart of all pods.
+struct OwnHostName {
+    private static let interval = Duration.seconds(1)
+    /// A single answer may come from a name server that has just started.
+    private static let maxMisses = 3
+
+    private let hosts: [String]
+    private var misses = 0
+    private var checkedAt = Instant.now
+
+    init(_ urls: [EndpointURL]) { hosts = urls.filter { !$0.isUnixSocket }.map(\.host) }
+
+    /// Blocks for a lookup, at most once a second.
+    mutating func isGone() -> Bool {
+        guard !hosts.isEmpty, Instant.now - checkedAt >= Self.interval else { return false }
+        misses = hosts.allSatisfy(Self.isUnknown) ? misses + 1 : 0
+        checkedAt = .now
+        return misses >= Self.maxMisses
+    }
+
+    /// False if the name server does not respond.
+    private static func isUnknown(_ host: String) -> Bool {
+        var addresses: UnsafeMutablePointer<addrinfo>?
+        let result = getaddrinfo(host, nil, nil, &addresses)
+        if result == 0 { freeaddrinfo(addresses) }
+        return result == EAI_NONAME
     }
 }

@@ -8,7 +8,6 @@ import Glibc
 import Logging
 import MoonraftBase
 import MoonraftDisk
-import MoonraftMember
 import MoonraftNode
 import MoonraftSettings
 import MoonraftTOML

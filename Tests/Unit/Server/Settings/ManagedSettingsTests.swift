@@ -1,14 +1,12 @@
 // The wanted members of a managed cluster come from a pattern or from a list, and are the same on every member.
 
-import MoonraftManagedMembership
-import MoonraftModuleKit
 import Testing
 
 @testable import MoonraftSettings
 @testable import MoonraftSettingsFixture
 
 @Suite struct ManagedSettingsTests {
-    private let table = SettingTable([ManagedMembershipModule.self])
+    private let table = SettingTable.core
     private let pattern = "[cluster]\nsize = 3\npeer-pattern = \"http://{name}.store:2380\"\n"
 
     private func wanted(_ loaded: LoadedConfiguration) -> [String] {

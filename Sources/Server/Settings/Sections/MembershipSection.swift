@@ -2,15 +2,15 @@
 // count at every start.
 
 import Glibc
-import MoonraftBase
 import MoonraftReplica
-import MoonraftSettings
 import MoonraftTOML
 import MoonraftText
 
-struct MembershipSection: ResolvingSection {
-    let size = Setting.integer(
-        "cluster.size", default: 0, in: 0...ClusterMember.maxCount, unit: "members",
+package struct MembershipSection: ResolvingSection {
+    package static let sizeKey = "cluster.size"
+
+    package let size = Setting.integer(
+        sizeKey, default: 0, in: 0...ClusterMember.maxCount, unit: "members",
         """
         Turns managed membership on: the cluster adds, promotes, replaces and removes members until it has the \
         first SIZE of cluster.peer-pattern, [[cluster.member]] or cluster.initial. A running member notices when \
@@ -27,7 +27,7 @@ struct MembershipSection: ResolvingSection {
     let firstIndex = Setting.integer(
         "cluster.first-index", default: 0, in: 0...1_000_000, unit: "members",
         "The index of the first member of cluster.peer-pattern. A StatefulSet counts from 0, Compose from 1.")
-    let stopWait = Setting.duration(
+    package let stopWait = Setting.duration(
         "cluster.stop-wait", default: .zero, in: .zero...(.seconds(3600)),
         """
         How long a member keeps voting after SIGTERM if the quorum needs it. It stops earlier when it is removed, \
@@ -35,9 +35,9 @@ struct MembershipSection: ResolvingSection {
         new size.
         """)
 
-    func prepare(_ loaded: inout LoadedConfiguration) { loaded.prepareManaged() }
+    package func prepare(_ loaded: inout LoadedConfiguration) { loaded.prepareManaged() }
 
-    func resolve(_ loaded: inout LoadedConfiguration) throws(ConfigurationError) {
+    package func resolve(_ loaded: inout LoadedConfiguration) throws(ConfigurationError) {
         let members = try loaded.resolvePeerPattern()
         let size = loaded.managed.size
         if size == 0 { return }
@@ -54,7 +54,7 @@ extension LoadedConfiguration {
     /// How many members beyond the size a pattern names. The first member asks them before it founds a cluster.
     private static let spareCount = 4
 
-    var managed: SectionValues<MembershipSection> { configuration[MembershipSection()] }
+    package var managed: SectionValues<MembershipSection> { configuration.membership }
 
     /// The first label of this machine's name. A pod of a StatefulSet has its own name there.
     private static var hostName: String {
@@ -151,35 +151,5 @@ extension LoadedConfiguration {
             warn(key, "without peer certificates, whoever reaches the peer port can take the place of a silent member")
         }
         return listed
-    }
-}
-
-/// Notices that the host names under which peers reach this member have ended. No member that returns could then find it.
-/// On Kubernetes, that tells an uninstallation, which deletes the Service, from a restart of all pods.
-struct OwnHostName {
-    private static let interval = Duration.seconds(1)
-    /// A single answer may come from a name server that has just started.
-    private static let maxMisses = 3
-
-    private let hosts: [String]
-    private var misses = 0
-    private var checkedAt = Instant.now
-
-    init(_ urls: [EndpointURL]) { hosts = urls.filter { !$0.isUnixSocket }.map(\.host) }
-
-    /// Blocks for a lookup, at most once a second.
-    mutating func isGone() -> Bool {
-        guard !hosts.isEmpty, Instant.now - checkedAt >= Self.interval else { return false }
-        misses = hosts.allSatisfy(Self.isUnknown) ? misses + 1 : 0
-        checkedAt = .now
-        return misses >= Self.maxMisses
-    }
-
-    /// False if the name server does not respond.
-    private static func isUnknown(_ host: String) -> Bool {
-        var addresses: UnsafeMutablePointer<addrinfo>?
-        let result = getaddrinfo(host, nil, nil, &addresses)
-        if result == 0 { freeaddrinfo(addresses) }
-        return result == EAI_NONAME
     }
 }
