@@ -90,7 +90,7 @@ struct KeyCensus {
     }
 
     mutating func add(_ number: Int, at key: [UInt8]) {
-        let (own, ofScripts) = (bounds.start(ofIntervalWith: key), scriptBounds.start(ofIntervalWith: key))
+        let (own, ofScripts) = (bounds.interval(with: key).from, scriptBounds.interval(with: key).from)
         let start = HashedKey(bytes: own.precedes(ofScripts) ? ofScripts : own)
         let count = counts[start, default: 0] + number
         counts[start] = count > 0 ? count : nil

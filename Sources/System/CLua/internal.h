@@ -210,9 +210,8 @@ void json_numbers_open(lua_State *L);
 // lazy.c
 // Called once for each VM.
 void lazy_open(lua_State *L);
-// For rules. Of a lazy table, returns the fields that are tables and that a script has got; only these can have changed.
-// Returns nothing for any other value.
-int lazy_parts(lua_State *L);
+// For rules: whether the value in argument 2 equals what json.decode makes of the text in argument 1. It completes no lazy table.
+int lazy_is_decoded(lua_State *L);
 // If the value at `index` is a lazy table, makes it an ordinary one. Call it before a raw access by name, and before using
 // the metatable of a script's table.
 void lazy_complete(lua_State *L, int index);

@@ -165,19 +165,57 @@ void lazy_complete(lua_State *L, int index) {
     lua_setmetatable(L, table);
 }
 
-int lazy_parts(lua_State *L) {
-    if (!lua_istable(L, 1) || !is_lazy(L, 1)) return 0;
-    lua_settop(L, 1);
-    lua_newtable(L);
-    const json_node *object = open_table(L, 1);
-    vm_charge(L, object->count / 16);
+static int pop_is_equal(lua_State *L, const json_node *value);
+
+// Only the fields that a script has got can differ from the document.
+static int is_lazy_equal(lua_State *L, int table, const json_node *value) {
+    const json_node *object = open_table(L, table), *other = value + 1;
+    int holder = lua_gettop(L);
+    if (value->type != JSON_OBJECT || value->count != object->count) return 0;
     FOR_NAMES(name, object) {
-        if (!push_known(L, name + 1, DOCUMENT)) continue;
-        lua_pushlstring(L, name->text, name->count);
-        lua_insert(L, -2);
-        lua_rawset(L, 2);
+        const json_node *member = json_equal(L, name, other) ? other + 1 : json_member(L, value, name->text, name->count);
+        if (!member || !(push_known(L, name + 1, holder) ? pop_is_equal(L, member) : json_equal(L, name + 1, member))) return 0;
+        other = json_after(other + 1);
     }
-    lua_pop(L, 1);
+    return 1;
+}
+
+static int is_table_equal(lua_State *L, int table, const json_node *value) {
+    if (is_lazy(L, table)) return is_lazy_equal(L, table, value);
+    size_t keys = 0;
+    for (lua_pushnil(L); table_next(L, table); lua_pop(L, 1)) keys++;
+    vm_charge(L, 1 + keys);
+    if (keys != value->count) return 0;
+    if (keys == 0) return array_is_marked(L, table) == (value->type == JSON_ARRAY);
+    if (value->type == JSON_ARRAY) {
+        lua_Integer i = 0;
+        FOR_ITEMS(item, value) {
+            lua_rawgeti(L, table, ++i);
+            if (!pop_is_equal(L, item)) return 0;
+        }
+        return 1;
+    }
+    FOR_NAMES(name, value) {
+        lua_pushlstring(L, name->text, name->count);
+        lua_rawget(L, table);
+        if (!pop_is_equal(L, name + 1)) return 0;
+    }
+    return 1;
+}
+
+static int pop_is_equal(lua_State *L, const json_node *value) {
+    luaL_checkstack(L, 8, NULL);
+    int top = lua_gettop(L);
+    json_node scalar = json_scalar_of(L, top);
+    int is_equal = lua_istable(L, top) ? value->type & JSON_CONTAINER && is_table_equal(L, top, value) : json_equal(L, &scalar, value);
+    lua_settop(L, top - 1);
+    return is_equal;
+}
+
+int lazy_is_decoded(lua_State *L) {
+    lua_settop(L, 2);
+    const json_node *tree = json_parse(L, 1);
+    lua_pushboolean(L, tree && pop_is_equal(L, tree));
     return 1;
 }
 

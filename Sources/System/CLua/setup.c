@@ -48,7 +48,7 @@ static lua_CFunction native_find(const char *module, const char *name) {
         {"json", "shape", json_shape},
         {"json", "schema", json_schema},
         {"json", "set", json_set},
-        {"rule", "parts", lazy_parts},
+        {"rule", "is_decoded", lazy_is_decoded},
         {"regex", "compile", regex_compile},
         {"regex", "test", regex_test},
         {"regex", "match", regex_match},

@@ -97,6 +97,23 @@ def test_a_lease_is_judged_by_the_keys_that_it_has_now(start):
         ann.put(b"/a/3", lease=lease)
 
 
+@pytest.mark.parametrize("listed", ['"/a/locked/"', '"/b/"'], ids=["listed", "forgotten"])
+def test_a_forgotten_prefix_never_opens_a_lease(start, tmp_path, listed):
+    (tmp_path / "own").mkdir()
+    (tmp_path / "own/plugin.toml").write_text('name = "own"\nversion = "1.0.0"\napi = "1"\nhooks = ["init", "authz"]\n')
+    (tmp_path / "own/init.lua").write_text(f"""
+        return {{ init = function() hook.lease_prefixes{{ {listed} }} hook.lease_prefixes{{ "/a/" }} end, authz = function(req)
+          for _, op in req:ops() do if op.kind == "lease_key" and op:touches("/a/locked/") then return false end end
+          return true
+        end }}""")
+    client = start(f'[[plugin]]\nname = "own"\npath = "{tmp_path}/own"\n').client()
+    lease = client.grant(600).ID
+    client.txn([], [put_op(b"/a/%d" % number, lease=lease) for number in range(50)])
+    if "locked" in listed:
+        client.put(b"/a/locked/key", lease=lease)
+    assert failure(client.put, b"/a/1", lease=lease)[0] == "PERMISSION_DENIED"
+
+
 def test_a_large_lease_in_two_prefixes_can_be_used_by_whoever_may_write_both(start):
     member = start(AUTH)
     ann, bob = as_user(member, "ann"), as_user(member, "bob")

@@ -235,8 +235,8 @@ package struct KeyBounds: Equatable, Sendable {
         return rest.lowerBound
     }
 
-    func start(ofIntervalWith key: [UInt8]) -> [UInt8] {
+    package func interval(with key: [UInt8]) -> KeyInterval {
         let passed = key.withUnsafeBytes { count(atOrBefore: $0) }
-        return passed == 0 ? [0] : self[passed - 1]
+        return KeyInterval(passed == 0 ? [0] : self[passed - 1], passed < count ? self[passed] : [0])
     }
 }

@@ -41,8 +41,11 @@ struct RequestLeases {
         if !unknown.isEmpty && request.endsLease { return }
         let lists = found.sorted { $0.key < $1.key }.map(\.value.guarded)
         let count = lists.reduce(0) { $0 + $1.count }
-        guard case .keys = detail else { return request.attach(leaseSamples: lists.flatMap(\.keys), count: count) }
-        request.attach(leaseKeys: lists.flatMap(\.keys), count: count)
+        let keys = lists.flatMap(\.keys)
+        guard case .samples(let bounds) = detail else { return request.attach(leaseKeys: keys, count: count) }
+        // If a hook has forgotten a prefix, a range makes it reject too much, whereas a single key would make it allow too much.
+        let ranges = Set(keys.map(bounds.interval)).sorted { $0.from.precedes($1.from) }
+        request.attach(leaseRanges: ranges, count: count)
     }
 
     /// Replaces these keys by what the other hooks see: the keys that the request deletes, or else only their number.

@@ -6,7 +6,7 @@ package enum HostFunction: Int32, CaseIterable {
     case logDebug, logInfo, logWarn, logError
     case ruleValidate, ruleMutate, ruleObserve, declare
     // Only for ``RulePrelude``.
-    case ruleRead, ruleEdit, ruleParts
+    case ruleRead, ruleEdit, ruleIsDecoded
     case hookSkip, hookPure, hookLeasePrefixes, hookCertificates, hookRecords, hookChanges, hookOldValues
     case hookClusterRoles, hookMistake, hookCheckPrefix, hookCheckPattern
     case jsonEncode, jsonDecode, jsonGet, jsonFind, jsonArray, jsonIsArray, jsonShape, jsonSchema, jsonSet
@@ -50,7 +50,7 @@ extension HostFunction {
         case .logInfo: Self.log("info")
         case .logWarn: Self.log("warn")
         case .logError: Self.log("error")
-        case .ruleValidate, .ruleMutate, .ruleObserve, .declare, .ruleRead, .ruleEdit, .ruleParts: definitionOfRule
+        case .ruleValidate, .ruleMutate, .ruleObserve, .declare, .ruleRead, .ruleEdit, .ruleIsDecoded: definitionOfRule
         case .identityMayWrite: definitionOfMayWrite
         case .hookSkip, .hookPure, .hookLeasePrefixes, .hookCertificates, .hookRecords, .hookChanges, .hookOldValues:
             definitionOfHookOption

@@ -147,7 +147,7 @@ extension HostFunction {
             .opSetLimit,
             .opSetTTL, .opPut, .opDelete, .opRequire, .credentialMetadata, .recordDecisions, .recordJSON, .recordCount,
             .providerGet, .providerPost, .test, .testCall, .ruleValidate, .ruleMutate, .ruleObserve, .declare,
-            .ruleRead, .ruleEdit, .ruleParts:
+            .ruleRead, .ruleEdit, .ruleIsDecoded:
             .none
         }
     }

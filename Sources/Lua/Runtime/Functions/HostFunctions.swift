@@ -114,9 +114,9 @@ final class HostFunctions {
             moonraft_vm_remember(call.vm, hook.rawValue)
         case .hookLeasePrefixes:
             guard let prefixes = call.any(0).items?.map(\.bytes) as? [[UInt8]] else {
-                throw HostError("prefixes must be an array of strings")
+                throw HostError("hook.lease_prefixes takes an array of strings")
             }
-            context.plugin.credentials.leasePrefixes.withLock { $0 = prefixes }
+            context.plugin.credentials.leasePrefixes.withLock { $0 = ($0 ?? []).union(prefixes) }
         case .hookOldValues: changes.wantsOldValues = true
         case .hookRecords: try records.writeRecord(call)
         case .hookChanges: throw HostError("hook.changes takes the place of on_event; it cannot be called")
@@ -173,7 +173,8 @@ final class HostFunctions {
             } else {
                 call.pushNil()
             }
-        case .jsonEncode, .jsonDecode, .jsonGet, .jsonFind, .jsonArray, .jsonIsArray, .jsonShape, .jsonSet, .ruleParts,
+        case .jsonEncode, .jsonDecode, .jsonGet, .jsonFind, .jsonArray, .jsonIsArray, .jsonShape, .jsonSet,
+            .ruleIsDecoded,
             .base64Encode,
             .base64Decode,
             .hexEncode, .hexDecode, .hashCRC32, .globMatch, .prefixOf, .test, .testCall, .jsonSchema,

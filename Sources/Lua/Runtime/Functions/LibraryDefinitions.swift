@@ -159,8 +159,8 @@ extension HostFunction {
             Definition(
                 "hook", "lease_prefixes", [.initialize], [.init("prefixes", "string[]")],
                 """
-                Promises that `authz` judges a key only by which of these prefixes it begins with. The hook then gets \
-                a few `lease_key` ops that stand for all keys of a lease, however many it has.
+                Makes `authz` as fast for a large lease as for a small one. List every prefix that it passes to `op:within` \
+                or `op:touches`. In place of the keys of a lease, it then gets the ranges between these prefixes that have any.
                 """)
         case .hookCertificates:
             Definition(
@@ -196,7 +196,7 @@ extension HostFunction {
                 "", "declare", .load, [.init("declaration", "table")],
                 "What a plugin in one file may do, and its metrics and timers, with the keys of `plugin.toml`.")
         case .ruleRead: Definition("rule", "read", [.admitMutate, .admitValidate], [], "")
-        case .ruleParts: Definition("rule", "parts", [.admitMutate], [], native: true, "")
+        case .ruleIsDecoded: Definition("rule", "is_decoded", [.admitMutate], [], native: true, "")
         default: Definition("rule", "edit", [.admitMutate], [], "")
         }
     }

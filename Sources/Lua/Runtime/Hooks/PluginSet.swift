@@ -160,7 +160,7 @@ package final class PluginSet: Sendable {
         }
         hasAuthn = !chains[Int(PluginHook.authn.rawValue) - 1].isEmpty
         let leasePrefixes = plugins.filter { $0.hooks.contains(.authz) }.map { plugin in
-            plugin.credentials.leasePrefixes.withLock { $0 }.map { $0 + plugin.prefixes }
+            plugin.credentials.leasePrefixes.withLock { $0 }.map { Array($0) + plugin.prefixes }
         }
         leaseBounds = leasePrefixes.contains(nil) ? nil : KeyBounds(prefixes: leasePrefixes.flatMap { $0 ?? [] })
         derivations = plugins.filter { $0.mode == .enforce }.flatMap(\.derivations)

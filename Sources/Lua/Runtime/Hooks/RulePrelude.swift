@@ -2,13 +2,11 @@
 enum RulePrelude {
     static let source = """
         local host = rule
-        local read, edit, parts = host.read, host.edit, host.parts
+        local read, edit, is_decoded = host.read, host.edit, host.is_decoded
         -- The change that the running rule has, and its two sides. The rules of a plugin share them.
         local change, changed_key, old, new
         -- The parts of the sides that have been used.
         local old_value, old_json, new_value, new_json
-        -- What `new_json` was when it was parsed.
-        local parsed_json
         -- Whether the running rule may edit `new`, and whether it has assigned a value.
         local may_edit, is_assigned
 
@@ -16,26 +14,7 @@ enum RulePrelude {
         local function unknown(owner, name) error(("%s has no field '%s'"):format(owner, tostring(name)), 3) end
         local function parsed(value) return value and (json.decode(value)) end
 
-        local function same(a, b)
-          if type(a) ~= "table" or type(b) ~= "table" then return a == b end
-          if json.is_array(a) ~= json.is_array(b) then return false end
-          for key, item in next, a do if item ~= b[key] and not same(item, b[key]) then return false end end
-          for key in next, b do if a[key] == nil then return false end end
-          return true
-        end
-
-        -- The same for a table that was parsed from the text of `b`. What the rule has not got cannot have changed.
-        local function is_untouched(a, b)
-          local got = parts(a)
-          if not got then return same(a, b) end
-          for key, item in next, got do if not is_untouched(item, b[key]) then return false end end
-          return true
-        end
-
-        local function is_json_edited()
-          if new_json == nil then return false end
-          return not (rawequal(new_json, parsed_json) and is_untouched or same)(new_json, parsed(new.value))
-        end
+        local function is_json_edited() return new_json ~= nil and not is_decoded(new.value or "", new_json) end
 
         local function side()
           return {
@@ -63,10 +42,7 @@ enum RulePrelude {
           new_value = new_value or read(true, \(RuleFunctions.Part.value.rawValue))
           if name == "value" then return new_value end
           if name ~= "json" then unknown("change.new", name) end
-          if new_json == nil then
-            parsed_json = parsed(new_value)
-            new_json = parsed_json
-          end
+          if new_json == nil then new_json = parsed(new_value) end
           return new_json
         end
         function New:__newindex(name, part)
@@ -79,7 +55,7 @@ enum RulePrelude {
             new_json = part
           elseif type(part) ~= "string" then
             error("change.new.value must be a string", 2)
-          elseif is_json_edited() and not same(new_json, parsed(part)) then
+          elseif is_json_edited() and not is_decoded(part, new_json) then
             error("edit either value or json", 2)
           else
             new_value, new_json, is_assigned = part, nil, true
@@ -115,7 +91,7 @@ enum RulePrelude {
         local function in_request(fn, edits)
           return function(key, is_put, author)
             if key then
-              changed_key, old, old_value, old_json, new_value, new_json, parsed_json, is_assigned = key
+              changed_key, old, old_value, old_json, new_value, new_json, is_assigned = key
               new = is_put and setmetatable({}, New) or nil
               change = setmetatable({ key = key, new = new, author = author }, Change)
             end

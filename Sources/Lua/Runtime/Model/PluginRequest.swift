@@ -212,10 +212,10 @@ package struct PluginRequest: Sendable, Equatable {
         }
     }
 
-    /// The same for leases that do not end, with keys that stand for all of theirs (`hook.lease_prefixes`).
-    package mutating func attach(leaseSamples keys: [[UInt8]], count: Int) {
+    /// The same for leases that do not end, with ranges that hold their keys (`hook.lease_prefixes`).
+    package mutating func attach(leaseRanges ranges: [KeyInterval], count: Int) {
         leaseKeys = count
-        ops += keys.map { PluginOp(kind: .leaseKey, key: $0) }
+        ops += ranges.map { PluginOp(kind: .leaseKey, key: $0.from, rangeEnd: $0.rangeEnd) }
     }
 
     /// Whether it deletes unknown keys: a revocation of a lease whose keys were not found.

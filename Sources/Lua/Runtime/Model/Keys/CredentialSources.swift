@@ -10,7 +10,7 @@ final class CredentialSources: Sendable {
     /// Set by `hook.cluster_roles`.
     let reliesOnRoles = Atomic(false)
     /// Set by `hook.lease_prefixes`.
-    let leasePrefixes = Mutex<[[UInt8]]?>(nil)
+    let leasePrefixes = Mutex<Set<[UInt8]>?>(nil)
     private let followed = Mutex([FollowedKeys]())
     /// The issuers of the binding that this one replaces. Files are read again, so that a reload checks them.
     private let inherited: [FollowedKeys]
