@@ -53,7 +53,7 @@ void json_keep_digits(lua_State *L, const json_node *number) {
     lua_pushnumber(L, number->number);
     push_text(L, number);
     lua_pushvalue(L, -2);
-    // Two integers that round to the same float cannot be told apart.
+    // If two integers round to the same float, nothing shows whether a script has put one in the place of the other.
     int is_ambiguous = lua_rawget(L, -4) != LUA_TNIL && !lua_rawequal(L, -1, -2);
     lua_pop(L, 1 + is_ambiguous);
     if (is_ambiguous) lua_pushboolean(L, 0);
@@ -76,13 +76,13 @@ static int find_by_value(lua_State *L, double value) {
     if (!vm_of(L)->has_rounded_integers) return 0;
     lua_rawgetp(L, LUA_REGISTRYINDEX, &key_digits);
     lua_pushnumber(L, value);
-    if (lua_rawget(L, -2) == LUA_TBOOLEAN) luaL_error(L, "encoding would round an integer that was moved; edit the text with json.set");
+    if (lua_rawget(L, -2) == LUA_TBOOLEAN) luaL_error(L, "two integers are too large to be told apart; edit the text with json.set");
     return !lua_isnil(L, -1);
 }
 
 int json_push_kept_text(lua_State *L, int table, double value) {
     luaL_checkstack(L, 6, NULL);
-    int key = lua_gettop(L), is_found = find_by_place(L, table, key, value) || find_by_value(L, value);
+    int key = lua_gettop(L), is_found = find_by_value(L, value) || find_by_place(L, table, key, value);
     if (is_found) lua_replace(L, key);
     lua_settop(L, key - !is_found);
     return is_found;

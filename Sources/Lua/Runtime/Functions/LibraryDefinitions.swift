@@ -11,7 +11,7 @@ enum LibraryDefinitions {
         "json", "decode", [text], ["any", "string?", "\"limit\"?"],
         """
         The value; or nil, why the text cannot be read, and `limit` if it may be JSON nevertheless. Integers outside \
-        the signed 64-bit range become floats, but `encode` writes each unchanged number as it was.
+        the signed 64-bit range become floats, but `encode` keeps their digits, and the text of each float that is still in its place.
         """)
     static let jsonGet = native(
         "json", "get", [text, path], ["any", "string?", "\"limit\"?"],

@@ -18,7 +18,7 @@ import Testing
     @Test func numbersThatAScriptHasNotChangedKeepTheirText() throws {
         try PluginFixture().check(
             #"""
-            local numbers = '[1.0,1.50,1e3,1E+400,0.00001,-0.0,0.1234567890123456,0.1,0.10,18446744073709551614,18446744073709551615]'
+            local numbers = '[1.0,1.50,1e3,1E+400,0.00001,-0.0,0.1234567890123456,0.1,0.10,18446744073709551615]'
             local members = {}
             for i = 10, 40 do members[#members + 1] = ('"n%d":%d.0'):format(i, i) end
             for _, text in ipairs{ numbers, '{"a":' .. numbers .. ',"b":{' .. table.concat(members, ",") .. '},"c":2.0}' } do
@@ -28,7 +28,9 @@ import Testing
             value.a = value.a + 1
             eq(json.encode(value), '{"a":2,"b":2.0,"id":12345678901234567890123}')
             eq(json.encode{ moved = value.id }, '{"moved":12345678901234567890123}')
-            fails("would round", json.encode, { json.decode(numbers)[10] })
+            local ids = json.decode("[12345678901234567891,12345678901234567892]")
+            table.remove(ids, 1)
+            fails("told apart", json.encode, ids)
             """#)
     }
 
