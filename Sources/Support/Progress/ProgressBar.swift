@@ -143,7 +143,7 @@ package struct ProgressMeter: Sendable {
     /// In units per second. Nil in the first half second, and while there is no progress.
     package var rate: Double? {
         guard let first = marks.first, now - first.at >= .milliseconds(500), done > first.done else { return nil }
-        return Double(done - first.done) / seconds(now - first.at)
+        return Double(done - first.done) / ((now - first.at) / .seconds(1))
     }
 
     /// The time that is left at this rate.
@@ -165,7 +165,9 @@ package struct ProgressMeter: Sendable {
             parts.append(amount(done) + suffix)
         }
         if let rate { parts.append(amount(UInt64(exactly: rate.rounded()) ?? .max) + "/s") }
-        parts.append(left.map { Self.text($0) + " left" } ?? Self.text(now - start))
+        // The elapsed time stays in seconds, because it may be all that moves.
+        parts.append(
+            left.map { Quantity.period($0 / .seconds(1)) + " left" } ?? "\((now - start).components.seconds) s")
 
         var line = title
         for part in parts where line.count + 2 + part.count <= width { line += "  " + part }
@@ -189,17 +191,5 @@ package struct ProgressMeter: Sendable {
 
     private var suffix: String {
         if case .count(let name) = unit { " " + name } else { "" }
-    }
-
-    /// `7 s`, `3 min 20 s` or `2 h 5 min`.
-    package static func text(_ duration: Duration) -> String {
-        let seconds = max(0, duration.components.seconds)
-        if seconds < 60 { return "\(seconds) s" }
-        if seconds < 3600 { return "\(seconds / 60) min \(seconds % 60) s" }
-        return "\(seconds / 3600) h \(seconds % 3600 / 60) min"
-    }
-
-    private func seconds(_ duration: Duration) -> Double {
-        Double(duration.components.seconds) + Double(duration.components.attoseconds) / 1e18
     }
 }

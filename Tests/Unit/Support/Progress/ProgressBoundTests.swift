@@ -27,7 +27,7 @@ struct ProgressBoundTests {
     }
 
     @Test func timesChangeTheirUnitsAtMinutesAndHours() {
-        let texts = [-1, 59, 60, 3599, 3600].map { ProgressMeter.text(.seconds($0 as Int)) }
-        #expect(texts == ["0 s", "59 s", "1 min 0 s", "59 min 59 s", "1 h 0 min"])
+        let texts = [0, 119, 120, 7199, 7200].map(Quantity.period)
+        #expect(texts == ["0 s", "119 s", "2 min", "120 min", "2 h"])
     }
 }

@@ -39,8 +39,7 @@ struct ProgressMeterTests {
     @Test func withoutATotalItReportsTheTime() {
         var meter = ProgressMeter("Rebuilding", at: start)
         meter.move(to: 0, at: start + .seconds(75))
-        #expect(meter.line(width: 79) == "Rebuilding  1 min 15 s")
-        #expect(ProgressMeter.text(.seconds(7500)) == "2 h 5 min")
+        #expect(meter.line(width: 79) == "Rebuilding  75 s")
     }
 
     @Test func sizes() {

@@ -224,7 +224,7 @@ struct TopReport: Report {
     }
 
     private static func line(_ backups: ClusterOverview.Backups, _ palette: Palette) -> String {
-        func text(_ seconds: Double) -> String { ProgressMeter.text(.seconds(seconds)) }
+        func text(_ seconds: Double) -> String { Quantity.period(max(0, seconds)) }
         var line = "Backups: "
         line += backups.ageSeconds.map { "the newest restorable point is \(text($0)) old" } ?? "nothing can be restored"
         if let start = backups.windowStartAgeSeconds {
