@@ -61,7 +61,7 @@ let sources: [Target] = [
     library("Support/Cryptography", imports: "CCrypto", "Text"),
     library("Support/DNS", imports: "CSupport", "Threads", nio, nioLocks, nioPosix),
     library("Support/Formats", imports: "Wire", protobuf),
-    library("Support/GoText", imports: "Base"),
+    library("Support/GoText", imports: "Text"),
     library("Support/Gzip", imports: "CZlib"),
     library("Support/HTTPClient", imports: "CCurl", "Text"),
     library("Support/Logging", imports: "Base", "Metrics", "Text", logging),

@@ -1,4 +1,4 @@
-import MoonraftBase
+import MoonraftText
 
 /// Strings in the formats of Go's fmt and strconv. Scripts that use etcdctl parse them.
 package enum GoText {
@@ -46,10 +46,10 @@ package enum GoText {
         case .scalar("\t"): "\\t"
         case .scalar("\u{B}"): "\\v"
         case .scalar(let scalar) where isPrintable(scalar): String(scalar)
-        case .scalar(let scalar) where scalar.isASCII: "\\x" + hex(UInt8(scalar.value))
+        case .scalar(let scalar) where scalar.isASCII: hexEscaped(scalar.utf8)
         case .scalar(let scalar) where scalar.value < 0x10000: "\\u" + padded(String(scalar.value, radix: 16), 4)
         case .scalar(let scalar): "\\U" + padded(String(scalar.value, radix: 16), 8)
-        case .invalid(let byte): "\\x" + hex(byte)
+        case .invalid(let byte): hexEscaped([byte])
         }
     }
 
@@ -65,20 +65,15 @@ package enum GoText {
 
     /// Every byte as `\xNN`. This is how `--hex` shows keys and values.
     package static func hexEscaped(_ bytes: some Sequence<UInt8>) -> String {
-        Array(bytes).map { "\\x" + hex($0) }.joined()
+        bytes.map { "\\x" + Hex.encode([$0]) }.joined()
     }
-
-    private static func hex(_ byte: UInt8) -> String { padded(String(byte, radix: 16), 2) }
 
     package static func padded(_ digits: String, _ width: Int) -> String {
         String(repeating: "0", count: max(0, width - digits.count)) + digits
     }
 
     /// `%016x` of a signed number.
-    package static func leaseID(_ id: Int64) -> String {
-        id < 0
-            ? "-" + padded(String(id.magnitude, radix: 16), 15) : padded(id.hexadecimal, 16)
-    }
+    package static func leaseID(_ id: Int64) -> String { LeaseText.encode(id) }
 
     /// `%16x`: at least 16 characters, padded with spaces on the left.
     package static func hex16(_ number: UInt64) -> String {
@@ -166,23 +161,10 @@ package struct UTF8Scanner {
     package init(_ bytes: some Collection<UInt8>) { rest = Array(bytes)[...] }
 
     package mutating func next() -> Chunk? {
-        guard let first = rest.first else { return nil }
-        let length =
-            switch first {
-            case 0x00...0x7F: 1
-            case 0xC2...0xDF: 2
-            case 0xE0...0xEF: 3
-            case 0xF0...0xF4: 4
-            default: 0
-            }
-        let bytes = rest.prefix(length)
-        if length > 0, bytes.count == length,
-            let text = String(validating: bytes, as: UTF8.self), let scalar = text.unicodeScalars.first
-        {
-            rest = rest.dropFirst(length)
-            return .scalar(scalar)
-        }
-        rest = rest.dropFirst()
-        return .invalid(first)
+        var bytes = rest.makeIterator()
+        var decoder = UTF8()
+        guard case .scalarValue(let scalar) = decoder.decode(&bytes) else { return rest.popFirst().map(Chunk.invalid) }
+        rest.removeFirst(UTF8.width(scalar))
+        return .scalar(scalar)
     }
 }

@@ -7,6 +7,7 @@
 import MoonraftBase
 import MoonraftReplica
 import MoonraftStateMachine
+import MoonraftText
 
 /// One line: level, message and fields.
 package struct LogEventLine: Sendable {
@@ -480,13 +481,8 @@ extension LogEventLine {
 
     /// Printable ASCII unchanged, other bytes as `\xNN`, cut after `maxKeyBytes`.
     static func escaped(_ key: [UInt8]) -> String {
-        var text = ""
-        for byte in key.prefix(maxKeyBytes) {
-            if byte >= 0x20, byte < 0x7F, byte != UInt8(ascii: "\\") {
-                text.unicodeScalars.append(Unicode.Scalar(byte))
-            } else {
-                text += (byte < 16 ? "\\x0" : "\\x") + String(byte, radix: 16)
-            }
+        let text = escapedText(key.prefix(maxKeyBytes)) { scalar, _ in
+            (" "..."~").contains(scalar) && scalar != "\\" ? .plain : .bytes
         }
         return key.count > maxKeyBytes ? "\(text)… (\(key.count) bytes)" : text
     }

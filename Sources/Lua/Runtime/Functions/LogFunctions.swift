@@ -27,19 +27,7 @@ package enum LogFunctions {
 
     /// The text with `\xNN` for each byte that is not UTF-8, and for control characters other than tabs and newlines.
     package static func printable(_ bytes: ArraySlice<UInt8>) -> String {
-        var text = ""
-        var rest = bytes
-        while !rest.isEmpty {
-            var iterator = rest.makeIterator()
-            var decoder = UTF8()
-            if case .scalarValue(let scalar) = decoder.decode(&iterator), isPrintable(scalar) {
-                text.unicodeScalars.append(scalar)
-                rest.removeFirst(UTF8.width(scalar))
-            } else {
-                text += "\\x" + Hex.encode([rest.removeFirst()])
-            }
-        }
-        return text
+        escapedText(bytes) { scalar, _ in isPrintable(scalar) ? .plain : .bytes }
     }
 
     private static func isPrintable(_ scalar: Unicode.Scalar) -> Bool {
