@@ -327,9 +327,7 @@ package struct LogEventLine: Sendable {
         case .logRepairWaits(let members):
             // Meaning: This member needs entries that only the members in `waiting-for` may have. Start them.
             self.init(.error, "cannot vote until the log is repaired")
-            add(
-                "waiting-for",
-                members.map { $0.name.isEmpty ? $0.id.description : $0.name }.joined(separator: ","))
+            add("waiting-for", members.map(\.text).joined(separator: ","))
             add("reason", "these members may have the only copy of an acknowledged write")
             add("advice", "start them, or see \"A damaged log\" in docs/operating/recovery.md")
         case .logRepaired(let took):
@@ -437,13 +435,10 @@ package struct LogEventLine: Sendable {
     }
 
     private static func text(_ loss: LeaderLoss) -> (NoteLevel, String) {
-        func name(_ member: MemberName) -> String {
-            member.name.isEmpty ? member.id.description : member.name
-        }
         switch loss {
         case .silent(let silence?): return (.warning, "no heartbeat for \(time(silence))")
         case .silent(nil): return (.warning, "the connection to the leader was lost")
-        case .laterTerm(let member): return (.info, "\(name(member)) reported a later term")
+        case .laterTerm(let member): return (.info, "\(member.text) reported a later term")
         case .noMajority(let timeout):
             return (
                 .error,
@@ -456,7 +451,7 @@ package struct LogEventLine: Sendable {
                 "this member was the leader and resigned, because its disk did not finish a write for \(time(stall))"
             )
         case .handedOver(let member, let reason):
-            return (.info, "this member was the leader and handed over to \(name(member)), because \(reason)")
+            return (.info, "this member was the leader and handed over to \(member.text), because \(reason)")
         case .removed: return (.warning, "this member was the leader and was removed from the cluster")
         }
     }
