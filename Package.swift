@@ -105,14 +105,14 @@ let sources: [Target] = [
         "PluginRuntime", "PluginSinks", "RPC", "Replica", "StateMachine", "Text", "Threads", "Wire", deque, logging, nio
     ),
     library(
-        "Lua/Runtime", named: "PluginRuntime", imports: "Base", "CLua", "CSupport", "Cryptography", "KVCodec",
+        "Lua/Runtime", named: "PluginRuntime", imports: "Base", "CLua", "CSupport", "Cryptography", "Disk", "KVCodec",
         "Logging", "MVCC", "Metrics", "PluginSinks", "StateMachine", "TOML", "Text", "Threads", "Wire",
         orderedCollections),
     library(
         "Lua/Sinks", named: "PluginSinks", imports: "Base", "CSupport", "CZlib", "Cryptography", "Disk", "Text",
         "Threads", deque),
     library(
-        "Lua/Tools", named: "PluginTools", imports: "Base", "CLua", "Cryptography", "Logging", "PluginRuntime",
+        "Lua/Tools", named: "PluginTools", imports: "Base", "CLua", "Cryptography", "Disk", "Logging", "PluginRuntime",
         "PluginSinks", "StateMachine", "TOML", "Text"),
 
     // EtcdAPI: the gRPC server, and etcd's services on it.

@@ -88,6 +88,11 @@ package func parentDirectory(of path: String) -> String {
     }
 }
 
+/// What follows the last slash of `path`.
+package func baseName(of path: String) -> String {
+    path.lastIndex(of: "/").map { String(path[$0...].dropFirst()) } ?? path
+}
+
 /// A small file that is always replaced as a whole. After a crash it holds either the new or the previous content.
 ///
 ///   offset 0   CRC32C of the content, 4 bytes little endian

@@ -1,4 +1,5 @@
 import Glibc
+import MoonraftDisk
 import MoonraftText
 import Synchronization
 
@@ -103,7 +104,7 @@ package final class ProbeSinks: Sendable {
         if exists { close(try FileAccess.openRegularFile(path)) }
         if !exists || options.group != nil {
             // Not under the sink's own name: after a rotation, the running sink may create that file at any moment.
-            let trial = String(path.reversed().drop { $0 != "/" }.reversed()) + ".probe"
+            let trial = parentDirectory(of: path) + "/.probe"
             let descriptor = try FileAccess.openRegularFile(trial)
             defer { close(descriptor) }
             unlink(trial)

@@ -22,7 +22,7 @@ struct LoadedPlugins {
         _ loaded: LoadedConfiguration, log: @escaping @Sendable (PluginLogEntry) -> Void
     ) throws {
         let settings = loaded.configuration
-        let base = loaded.file.map(Self.directory(of:)) ?? "."
+        let base = loaded.file.map(parentDirectory(of:)) ?? "."
         var environment = PluginEnvironment(
             configurationDirectory: base,
             sinkDirectory: settings.member.dataDirectory + "/sinks", extensions: Program.pluginExtensions)
@@ -59,11 +59,6 @@ struct LoadedPlugins {
         return set.mistakes(hasUsers: !file.isEmpty && (try? DeclaredUsers.read(file))?.isEnabled == true)
     }
 
-    static func directory(of file: String) -> String {
-        guard let slash = file.lastIndex(of: "/") else { return "." }
-        return slash == file.startIndex ? "/" : String(file[..<slash])
-    }
-
     /// Looks for a relative directory next to the configuration file, then above it, then in the working directory.
     static func directory(_ directory: String, base: String) -> String {
         if directory.hasPrefix("/") { return directory }
@@ -81,8 +76,8 @@ struct LoadedPlugins {
     /// image. No path of the build is among them, because anybody might create it on the machine that runs the program.
     private static var bundledDirectories: [String] {
         let program = try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe")
-        let bin = directory(of: program ?? "/usr/bin/moonraft")
-        let prefix = directory(of: bin)
+        let bin = parentDirectory(of: program ?? "/usr/bin/moonraft")
+        let prefix = parentDirectory(of: bin)
         return [
             "\(bin)/moonraft_CMoonraftBuild.resources/plugins", "\(prefix)/share/moonraft/plugins",
             "\(prefix)/plugins", "/usr/share/moonraft/plugins",

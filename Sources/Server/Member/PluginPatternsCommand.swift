@@ -2,6 +2,7 @@
 
 import ArgumentParser
 import FoundationEssentials
+import MoonraftDisk
 import MoonraftPluginRuntime
 import MoonraftPluginTools
 import MoonraftSettings
@@ -160,7 +161,7 @@ struct PluginPatternsCommand: ParsableCommand {
         }
         let loaded = try LoadedConfiguration(file.flags(arguments, takesOperands: true))
         let settings = loaded.configuration
-        let base = loaded.file.map(LoadedPlugins.directory(of:)) ?? "."
+        let base = loaded.file.map(parentDirectory(of:)) ?? "."
         var environment = PluginEnvironment(
             configurationDirectory: base, sinkDirectory: "", extensions: Program.pluginExtensions)
         environment.secrets = SecretPrefixes(settings.plugins.secretPrefixes)

@@ -3,6 +3,7 @@
 import ArgumentParser
 import Glibc
 import MoonraftBase
+import MoonraftDisk
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftPluginTools
@@ -103,7 +104,7 @@ struct PolicyTrialRun {
     private func trial(_ package: String, asksAuthz: Bool, _ store: EvaluatingStore) throws -> PolicyTrial {
         let trial = try PolicyTrial(
             path: package, bindings: loaded.configuration.pluginBindings,
-            directory: loaded.file.map(LoadedPlugins.directory(of:)) ?? ".", asksAuthz: asksAuthz, store: store,
+            directory: loaded.file.map(parentDirectory(of:)) ?? ".", asksAuthz: asksAuthz, store: store,
             extensions: Program.pluginExtensions)
         for binding in trial.usedBindings { warn("note: the policy runs with the binding \(binding)") }
         if trial.usedBindings.isEmpty {

@@ -3,6 +3,7 @@ import CMoonraftBuild
 import CMoonraftSupport
 import Glibc
 import MoonraftBase
+import MoonraftDisk
 import MoonraftModuleKit
 import MoonraftNode
 import MoonraftPeering
@@ -27,7 +28,7 @@ enum Program {
     static let typedName = getenv("MOONCTL_FORWARDED") == nil ? "moonraft" : "moonctl"
 
     /// The last component of the path by which the process was started.
-    static let invokedName = String(processArguments().first?.split(separator: "/").last ?? "")
+    static let invokedName = baseName(of: processArguments().first ?? "")
 
     /// Called once, before anything reads `modules`.
     static func register(_ modules: [any Module.Type]) {

@@ -5,6 +5,7 @@ import Glibc
 import Logging
 import MoonraftAPI
 import MoonraftBase
+import MoonraftDisk
 import MoonraftNode
 import MoonraftPluginHost
 import MoonraftPluginRuntime
@@ -107,7 +108,7 @@ final class Reloader: Sendable {
     private static func version(of package: String) -> String? { ProjectedVolume.holding(package)?.volume.version }
 
     private func hasNewBindings() -> Bool {
-        guard let file, let volume = ProjectedVolume(directory: LoadedPlugins.directory(of: file)) else { return false }
+        guard let file, let volume = ProjectedVolume(directory: parentDirectory(of: file)) else { return false }
         return checkedFile.withLock { checked in
             guard volume != checked.volume,
                 let root = try? TOMLDocument.parse(text: ConfigurationFile.read(file), file: file)

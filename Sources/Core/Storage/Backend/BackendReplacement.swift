@@ -34,7 +34,7 @@ extension Backend {
     package func replace(withFile file: String, isVerified: Bool = false) throws(BackendError) -> BackendReplacement {
         if !isVerified { try Self.checkFile(file) }
         let disk = PosixDisk()
-        let directory = file.lastIndex(of: "/").map { String(file[..<$0]) } ?? "."
+        let directory = parentDirectory(of: file)
         try onBackendDisk { () throws(DiskError) in
             try disk.rename(file, to: BackendFiles.data(path))
             try disk.synchronizeDirectory(path)

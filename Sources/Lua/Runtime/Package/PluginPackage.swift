@@ -1,6 +1,7 @@
 import CMoonraftLua
 import Glibc
 import MoonraftCryptography
+import MoonraftDisk
 import MoonraftPluginSinks
 import MoonraftTOML
 import MoonraftText
@@ -49,7 +50,7 @@ package final class PluginPackage: Sendable {
     package init(directory: String) throws(PluginError) {
         if directory.hasSuffix(Self.luaSuffix) {
             self.directory = directory
-            name = String(directory.split(separator: "/").last?.dropLast(Self.luaSuffix.count) ?? "")
+            name = String(baseName(of: directory).dropLast(Self.luaSuffix.count))
             volume = nil
             files = try Self.files(ofPlugin: name, in: directory)
             digest = Self.digest(files)
@@ -64,7 +65,7 @@ package final class PluginPackage: Sendable {
             resolved = String(cString: real)
             free(real)
         }
-        name = resolved.split(separator: "/").last.map(String.init) ?? ""
+        name = baseName(of: resolved)
         guard PluginName.isValid(name) else {
             throw PluginError(file: trimmed, message: "\"\(name)\" is not a plugin name; \(PluginName.rule)")
         }
@@ -378,7 +379,7 @@ package struct ProjectedVolume: Equatable, Sendable {
     /// a link for each of several. No other link is followed.
     package static func holding(_ package: String) -> (volume: ProjectedVolume, path: String)? {
         if let link = target(ofLink: package) {
-            let name = String(package.reversed().prefix { $0 != "/" }.reversed())
+            let name = baseName(of: package)
             guard link == "..data/" + name, let volume = ProjectedVolume(directory: package.dropLast(name.count) + ".")
             else { return nil }
             return (volume, "\(volume.directory)/\(volume.version)/\(name)")

@@ -61,7 +61,7 @@ package final class FileSink: PluginSink {
         permissions = try FileAccess(options)
         root = directory
         path = "\(directory)/\(options.path)"
-        self.directory = String(path.prefix(upTo: path.lastIndex(of: "/") ?? path.startIndex))
+        self.directory = parentDirectory(of: path)
         chain = HashChain(key: options.chainKey)
         written = chain
         signer = options.signingKey.flatMap(CheckpointSigner.init)

@@ -1,5 +1,6 @@
 import FoundationEssentials
 import Glibc
+import MoonraftDisk
 import MoonraftText
 
 /// The older files of a sink. They are next to the current one and named `NAME.YYYYMMDDTHHMMSS.ffffffZ`, after the time
@@ -7,20 +8,20 @@ import MoonraftText
 package enum RotatedFiles {
     /// Names of the files that the sink at `path` has rotated itself, oldest first.
     package static func names(of path: String) -> [String] {
-        let (directory, base) = split(path)
-        let prefix = base + "."
-        return names(in: directory).filter { $0.hasPrefix(prefix) && isStamp($0.dropFirst(prefix.count)) }.sorted()
+        let prefix = baseName(of: path) + "."
+        let neighbors = names(in: parentDirectory(of: path))
+        return neighbors.filter { $0.hasPrefix(prefix) && isStamp($0.dropFirst(prefix.count)) }.sorted()
     }
 
     /// The file with its rotated files, oldest first.
     package static func all(of path: String) -> [String] {
-        let (directory, base) = split(path)
-        let neighbors = Set(names(in: directory))
+        let base = baseName(of: path)
+        let neighbors = Set(names(in: parentDirectory(of: path)))
         let external = neighbors.filter { name in
             // gzip has not finished while its input exists.
             externalBase(of: name) == base && !(isCompressed(name) && neighbors.contains(String(name.dropLast(3))))
         }
-        return oldestFirst((names(of: path) + external).map { directory.isEmpty ? $0 : "\(directory)/\($0)" }) + [path]
+        return oldestFirst((names(of: path) + external).map { path.dropLast(base.count) + $0 }) + [path]
     }
 
     /// Sorts rotated files of one sink.
@@ -55,7 +56,7 @@ package enum RotatedFiles {
 
     /// When a file was rotated, as `YYYYMMDDTHHMMSS`; nil for a current or external file.
     package static func stamp(of path: String) -> String? {
-        let parts = split(path).name.split(separator: ".", omittingEmptySubsequences: false)
+        let parts = baseName(of: path).split(separator: ".", omittingEmptySubsequences: false)
         guard parts.count > 2, isStamp(parts[parts.count - 2]) else { return nil }
         return String(parts[parts.count - 2])
     }
@@ -86,12 +87,6 @@ package enum RotatedFiles {
     /// The names in a directory; none if it cannot be read.
     package static func names(in directory: String) -> [String] {
         (try? FileManager.default.contentsOfDirectory(atPath: directory.isEmpty ? "." : directory)) ?? []
-    }
-
-    private static func split(_ path: String) -> (directory: String, name: String) {
-        guard let slash = path.lastIndex(of: "/") else { return ("", path) }
-        let directory = String(path[..<slash])
-        return (directory.isEmpty ? "/" : directory, String(path[path.index(after: slash)...]))
     }
 }
 

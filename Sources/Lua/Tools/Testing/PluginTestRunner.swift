@@ -1,5 +1,6 @@
 import FoundationEssentials
 import Glibc
+import MoonraftDisk
 import MoonraftPluginRuntime
 
 /// Runs the tests of a plugin package (docs/plugins/develop.md). It counts instructions exactly, so calls take longer than
@@ -49,7 +50,7 @@ package enum PluginTestRunner {
         do {
             for (name, file) in (others + [package]).flatMap({ package in package.files.map { (package.name, $0) } }) {
                 let target = "\(directory)/\(name)/\(file.path)"
-                let parent = String(target[..<(target.lastIndex(of: "/") ?? target.endIndex)])
+                let parent = parentDirectory(of: target)
                 try files.createDirectory(
                     atPath: parent, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
                 try Data(file.bytes).write(to: URL(fileURLWithPath: target))

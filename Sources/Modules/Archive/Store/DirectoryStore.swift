@@ -20,8 +20,7 @@ struct DirectoryStore: ObjectStore {
 
     /// The store in which a path is an object.
     static func holding(_ path: String) -> (store: DirectoryStore, name: String) {
-        let name = path.split(separator: "/", omittingEmptySubsequences: false).last ?? ""
-        return (DirectoryStore(location: parentDirectory(of: path)), String(name))
+        (DirectoryStore(location: parentDirectory(of: path)), baseName(of: path))
     }
 
     /// Does not create the parent. If that is missing, a disk is probably not mounted.
