@@ -377,6 +377,13 @@ int protobuf_get(lua_State *L);
 int protobuf_list(lua_State *L);
 int kubernetes_object(lua_State *L);
 
+static inline int hex_digit(char c) {
+    if (c >= '0' && c <= '9') return c - '0';
+    if (c >= 'a' && c <= 'f') return c - 'a' + 10;
+    if (c >= 'A' && c <= 'F') return c - 'A' + 10;
+    return -1;
+}
+
 // text.c
 int text_base64_encode(lua_State *L);
 int text_base64_decode(lua_State *L);

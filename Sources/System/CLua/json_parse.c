@@ -31,13 +31,9 @@ static int hex_unit(json_parser *d, unsigned *unit) {
     if (d->end - d->p < 4) return json_bad(d, "short \\u escape");
     *unit = 0;
     for (int i = 0; i < 4; i++) {
-        char c = *d->p++;
-        unsigned digit;
-        if (c >= '0' && c <= '9') digit = (unsigned)(c - '0');
-        else if (c >= 'a' && c <= 'f') digit = (unsigned)(c - 'a' + 10);
-        else if (c >= 'A' && c <= 'F') digit = (unsigned)(c - 'A' + 10);
-        else return json_bad(d, "bad \\u escape");
-        *unit = *unit * 16 + digit;
+        int digit = hex_digit(*d->p++);
+        if (digit < 0) return json_bad(d, "bad \\u escape");
+        *unit = *unit * 16 + (unsigned)digit;
     }
     return 1;
 }
@@ -232,6 +228,22 @@ int json_read_scalar(json_parser *d, json_node *node) {
     // The node is not in one block with the text.
     if (is_read && node->type == JSON_FLOAT) node->count = 0;
     return is_read;
+}
+
+const char *json_skip_value(const char *p, const char *end) {
+    for (size_t depth = 0; p < end; p++) {
+        if (*p == '"') {
+            // A string ends at the first quote after an even number of backslashes.
+            for (int is_escaped = 1; is_escaped;) {
+                if (!(p = memchr(p + 1, '"', (size_t)(end - p - 1)))) return end;
+                is_escaped = 0;
+                for (const char *before = p - 1; *before == '\\'; before--) is_escaped = !is_escaped;
+            }
+        } else if (*p == '{' || *p == '[') depth++;
+        else if (depth == 0 && (*p == '}' || *p == ']' || *p == ',' || *p == ':')) break;
+        else if (*p == '}' || *p == ']') depth--;
+    }
+    return p;
 }
 
 // ---- the trees of a thread ----

@@ -1,38 +1,20 @@
 // json.set: changes one field of a JSON text and keeps every other byte.
 //
-// json.decode checks the whole text first. So the functions that look for the field can trust it: they need no end of
-// the text, because Lua ends every string with a zero byte and a document has none.
+// json.decode checks the whole text first. So the functions that look for the field can trust it: they check no syntax,
+// and the zero byte at the end of every Lua string stops the search for white space.
 #include "json_tree.h"
 
 #include <string.h>
 
 static const char *skip_space(const char *p) {
-    while (*p == ' ' || *p == '\t' || *p == '\n' || *p == '\r') p++;
+    while (json_is_space(*p)) p++;
     return p;
 }
 
-// From the opening quote to the byte after the closing one.
-static const char *skip_string(const char *p) {
-    for (p++; *p != '"'; p++)
-        if (*p == '\\') p++;
-    return p + 1;
-}
-
-static const char *skip_value(const char *p) {
-    int depth = 0;
-    if (*p != '{' && *p != '[' && *p != '"') {
-        while (*p && !strchr(",]} \t\n\r", *p)) p++;
-        return p;
-    }
-    do {
-        if (*p == '"') {
-            p = skip_string(p);
-            continue;
-        }
-        if (*p == '{' || *p == '[') depth++;
-        if (*p == '}' || *p == ']') depth--;
-        p++;
-    } while (depth);
+// From the first byte of a key or value to the byte after its last one.
+static const char *skip_value(const char *p, const char *end) {
+    p = json_skip_value(p, end);
+    while (json_is_space(p[-1])) p--;
     return p;
 }
 
@@ -46,14 +28,14 @@ typedef struct {
 } member;
 
 // Reads the member at `p`, which follows '{', '[' or ','.
-static member read_member(const char *p, int is_object) {
+static member read_member(const char *p, const char *end, int is_object) {
     member m = {.lead = p};
     m.key = m.key_end = m.value = skip_space(p);
     if (is_object) {
-        m.key_end = skip_string(m.key);
+        m.key_end = skip_value(m.key, end);
         m.value = skip_space(skip_space(m.key_end) + 1);
     }
-    m.end = skip_value(m.value);
+    m.end = skip_value(m.value, end);
     return m;
 }
 
@@ -162,7 +144,7 @@ int json_set(lua_State *L) {
     vm_charge(L, count / 32);
 
     const char *p = skip_space(text);
-    gap change = {p, skip_value(p)};
+    gap change = {p, steps ? p : skip_value(p, text + count)};
     lua_Integer step = 0;
     while (step < steps) {
         step++;
@@ -174,7 +156,7 @@ int json_set(lua_State *L) {
         int found = 0, any = *skip_space(open) != '}' && *skip_space(open) != ']';
         for (const char *next = open; any && !found; next = skip_space(m.end) + 1) {
             previous = m;
-            m = read_member(next, is_object);
+            m = read_member(next, text + count, is_object);
             number++;
             found = is_object ? is_named(L, &m) : number == wanted;
             if (!found && *skip_space(m.end) != ',') break;

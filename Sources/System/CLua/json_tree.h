@@ -151,8 +151,10 @@ typedef struct {
 } json_parser;
 enum { JSON_PADDING = 8 };
 
+static inline int json_is_space(char c) { return c <= ' ' && (c == ' ' || c == '\t' || c == '\n' || c == '\r'); }
+
 static inline void json_skip_space(json_parser *d) {
-    while (*d->p <= ' ' && (*d->p == ' ' || *d->p == '\t' || *d->p == '\n' || *d->p == '\r')) d->p++;
+    while (json_is_space(*d->p)) d->p++;
 }
 
 // Takes a character if it comes next.
@@ -193,6 +195,9 @@ __attribute__((always_inline)) static inline int json_read_string(json_parser *d
 
 // Reads the next value, which must not be an array or an object.
 int json_read_scalar(json_parser *d, json_node *node);
+// The punctuation after the key or value at `p`, or `end`. Only strings and brackets are recognized, so the text may have any
+// depth and needs no padding.
+const char *json_skip_value(const char *p, const char *end);
 
 // json_tree.c
 // The tree of the Lua value at `index`, which is valid until the next call. It refers to the strings of the value.

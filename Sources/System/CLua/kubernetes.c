@@ -9,6 +9,7 @@
 //
 // Custom resources are JSON. Both readers skip what they do not need, so neither the size nor the depth of the rest
 // of an object matters.
+#include "json_tree.h"
 #include "wire.h"
 
 #include <string.h>
@@ -108,43 +109,25 @@ static const char *read_message(lua_State *L, wire_span in, const part *parts) {
 
 static const char malformed[] = "the JSON is malformed";
 
-static void skip_space(wire_span *in) {
-    while (in->p < in->end && memchr(" \t\r\n", *in->p, 4)) in->p++;
-}
-
-// Skips white space, and then the character if it is next.
-static int take(wire_span *in, char c) {
-    skip_space(in);
-    return in->p < in->end && *in->p == c && in->p++;
-}
-
-// Takes the text of a key or value, up to the punctuation after it. Only strings and brackets are recognized.
-static wire_span take_value(wire_span *in) {
-    wire_span value = *in;
-    size_t depth = 0;
-    for (int is_quoted = 0; in->p < in->end; in->p++) {
-        uint8_t c = *in->p;
-        if (c == '"') is_quoted = !is_quoted;
-        else if (is_quoted) in->p += c == '\\' && in->p + 1 < in->end;
-        else if (c == '{' || c == '[') depth++;
-        else if (depth == 0 && (c == '}' || c == ']' || c == ',' || c == ':')) break;
-        else if (c == '}' || c == ']') depth--;
-    }
-    value.end = in->p;
-    return value;
+// Takes the text of a key or value. Punctuation or the zero byte of Lua's string follows it, so no white space is skipped
+// beyond its end.
+static json_parser take_value(json_parser *in) {
+    const char *start = in->p;
+    in->p = json_skip_value(start, in->end);
+    return (json_parser){start, .end = in->p};
 }
 
 // Pushes the value of the text, or nil, and returns its type.
-static int push_json(lua_State *L, wire_span text) {
+static int push_json(lua_State *L, json_parser text) {
     lua_pushcfunction(L, json_decode);
-    wire_push(L, text);
+    wire_push(L, (wire_span){(const uint8_t *)text.p, (const uint8_t *)text.end});
     lua_call(L, 1, 1);
     return lua_type(L, -1);
 }
 
-static const char *read_object(lua_State *L, wire_span in, const part *parts);
+static const char *read_object(lua_State *L, json_parser in, const part *parts);
 
-static const char *read_member(lua_State *L, wire_span text, const part *wanted) {
+static const char *read_member(lua_State *L, json_parser text, const part *wanted) {
     if (wanted->kind == IS_MESSAGE) return read_object(L, text, wanted->parts);
     int type = push_json(L, text);
     if (type == LUA_TNIL) return malformed;
@@ -162,26 +145,26 @@ static const char *read_member(lua_State *L, wire_span text, const part *wanted)
     return NULL;
 }
 
-static const char *read_object(lua_State *L, wire_span in, const part *parts) {
+static const char *read_object(lua_State *L, json_parser in, const part *parts) {
     vm_charge(L, (uint64_t)(in.end - in.p) / 32);
-    if (!take(&in, '{')) return wrong_type;
+    if (!json_take(&in, '{')) return wrong_type;
     uint32_t seen = 0;
-    for (int is_first = 1; !take(&in, '}'); is_first = 0) {
-        if (!is_first && !take(&in, ',')) return malformed;
-        if (push_json(L, take_value(&in)) != LUA_TSTRING || !take(&in, ':')) return malformed;
+    for (int is_first = 1; !json_take(&in, '}'); is_first = 0) {
+        if (!is_first && !json_take(&in, ',')) return malformed;
+        if (push_json(L, take_value(&in)) != LUA_TSTRING || !json_take(&in, ':')) return malformed;
         const part *wanted = parts;
         size_t count;
         const char *key = lua_tolstring(L, -1, &count);
         while (wanted->number && (strcmp(wanted->json_name, key) != 0 || strlen(key) != count)) wanted++;
         lua_pop(L, 1);
-        wire_span text = take_value(&in);
+        json_parser text = take_value(&in);
         if (!wanted->number) continue;
         if (seen >> wanted->number & 1) return "the JSON repeats a key";
         seen |= 1u << wanted->number;
         const char *problem = read_member(L, text, wanted);
         if (problem) return problem;
     }
-    skip_space(&in);
+    json_skip_space(&in);
     return in.p == in.end ? NULL : malformed;
 }
 
@@ -208,8 +191,8 @@ int kubernetes_object(lua_State *L) {
     lua_setfield(L, OBJECT, "labels");
     lua_newtable(L);
     lua_setfield(L, OBJECT, "annotations");
-    const char *problem =
-        is_protobuf ? read_message(L, (wire_span){in.p + 4, in.end}, envelope_parts) : read_object(L, in, json_parts);
+    const char *problem = is_protobuf ? read_message(L, (wire_span){in.p + 4, in.end}, envelope_parts)
+                                      : read_object(L, (json_parser){(const char *)in.p, .end = (const char *)in.end}, json_parts);
     if (!problem && (lua_getfield(L, OBJECT, "api_version") == LUA_TNIL || lua_getfield(L, OBJECT, "kind") == LUA_TNIL))
         problem = "it has no apiVersion or no kind";
     if (problem) return vm_fail(L, "not a Kubernetes object: %s", problem);

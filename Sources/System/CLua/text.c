@@ -100,13 +100,6 @@ int text_hex_encode(lua_State *L) {
     return 1;
 }
 
-static int hex_digit(char c) {
-    if (c >= '0' && c <= '9') return c - '0';
-    if (c >= 'a' && c <= 'f') return c - 'a' + 10;
-    if (c >= 'A' && c <= 'F') return c - 'A' + 10;
-    return -1;
-}
-
 int text_hex_decode(lua_State *L) {
     size_t count;
     const char *in = checked(L, 1, &count);
