@@ -8,27 +8,49 @@ import PackageDescription
 /// What the interface of modules imports. Each module may import these targets too.
 let kitDependencies: [Target.Dependency] = [
     "API", "AdminWire", "Base", "Formats", "MVCC", "Metrics", "Node", "Peering", "PluginHost", "PluginRuntime",
-    "RPC", "RaftCore", "Replica", "Settings", "Storage", "StateMachine", "TLS", "Threads", "Wire", argumentParser,
+    "RPC", "RaftCore", "Replica", "Settings", "StateMachine", "Storage", "TLS", "Threads", "Wire", argumentParser,
     logging, nio, protobuf,
 ]
 
-/// The features in Sources/Modules. Sources/Programs/moonraft/Modules.swift puts them into the server.
+/// The same for what the commands of moonctl share.
+let commandKitDependencies: [Target.Dependency] = [
+    "Accounts", "AdminWire", "Base", "Bolt", "CCurl", "CSupport", "CTerminal", "Cryptography", "DNS", "Disk", "GoText",
+    "Moonraft", "Progress", "TLS", "TOML", "Text", "Wire", argumentParser, logging, nioPosix, protobuf,
+]
+
+/// The features in Sources/Modules. Each of the two programs has a list of them in its Modules.swift.
 let modules = [
     module(
         "Archive", imports: "CCurl", "CSupport", "CZstd", "Bolt", "Cryptography", "Disk", "KVCodec", "Member",
-        "Progress", "RaftCore", "Snapshots", "Storage", "TOML", "Text", "Upgrade", exclude: ["archive.proto"]),
-    module("Migration", imports: "CSupport", "Bolt", "Disk", "KVCodec", "Progress", "RaftCore", "Snapshots", "Text"),
-    module("ReplicatedSettings", imports: "APIOptions", "RPC", "TOML", exclude: ["history.proto"]),
-    module("Console", imports: "AuditSearch", "RPC", "TOML", exclude: ["console.proto"], embedsFiles: true),
-    module("Inspection", imports: "AuditSearch", "AuditView", "KVCodec", "RPC", "Text", exclude: ["auditors.proto"]),
+        "Progress", "Snapshots", "TOML", "Text", "Upgrade", exclude: ["archive.proto"]),
+    module(
+        "Migration", imports: "CSupport", "Bolt", "Disk", "KVCodec", "Progress", "Snapshots", "Text",
+        commands: ["Formats", "KVCodec", "MVCC", "StateMachine", asyncAlgorithms, deque, nio],
+        messages: "migration.proto"),
+    module(
+        "ReplicatedSettings", imports: "APIOptions", "TOML", exclude: ["history.proto"], commands: [],
+        messages: "settings.proto"),
+    module("Console", imports: "AuditSearch", "TOML", exclude: ["console.proto"], embedsFiles: true),
+    module(
+        "Inspection", imports: "AuditSearch", "AuditView", "KVCodec", "Text", exclude: ["auditors.proto"],
+        commands: ["AuditView", "KVCodec"], messages: "inspection.proto"),
     module(
         "RemoteSinks", imports: "CCurl", "CSupport", "Cryptography", "DNS", "Disk", "Gzip", "HTTPClient", "Logging",
-        "PluginSinks", "Progress", "Text", deque, nioPosix, exclude: ["sinks.proto"]),
-    module("SignOn", imports: "CCurl", "Cryptography", "HTTPClient", "PluginSinks", "Text"),
+        "PluginSinks", "Progress", "Text", deque, nioPosix, exclude: ["sinks.proto"], commands: [],
+        messages: "remote_sinks.proto"),
+    module(
+        "SignOn", imports: "CCurl", "Cryptography", "HTTPClient", "PluginSinks", "Text", commands: [],
+        messages: "signon.proto"),
     module("Providers", imports: "CCurl", "HTTPClient", "Logging", "PluginSinks", "Progress", deque),
-    module("Doctor", imports: "Cryptography", "Disk", "KVCodec", "Progress", "RPC", "RaftCore", "Text", deque),
-    module("Tracing", imports: "CCurl", "CSupport", "Progress", "RPC", "TOML", "Text", exclude: ["otlp.proto"]),
+    module(
+        "Doctor", imports: "Cryptography", "Disk", "KVCodec", "Progress", "Text", deque,
+        commands: []),
+    module("Tracing", imports: "CCurl", "CSupport", "Progress", "TOML", "Text", exclude: ["otlp.proto"]),
 ]
+
+let moduleCommands = modules.joined().filter { $0.name.hasSuffix("Commands") }.map {
+    Target.Dependency.target(name: $0.name)
+}
 
 let sources: [Target] = [
     // System: C code and system libraries. These name no pkg-config files: SwiftPM would look for them in every build,
@@ -144,13 +166,19 @@ let sources: [Target] = [
         nioHTTP2, nioPosix, nioSSL, nioTLS, openSSL, protobuf, serviceLifecycle, tracing),
     library("Client/Testing", imports: "Moonraft", nio, nioPosix, subprocess, system),
 
+    // Commands: what moonctl's own commands and those of the modules share.
+    .target(
+        name: "MoonraftCommandKit", dependencies: resolved(commandKitDependencies), path: "Sources/Commands/CommandKit"),
+
     // Programs
     library("Programs/Both", named: "Programs", imports: "Server", "moonctl"),
-    program(
-        "Sources/Programs/moonctl", imports: "Accounts", "AdminWire", "AuditView", "Base", "Bolt", "CCurl", "CSupport",
-        "CTerminal", "Cryptography", "DNS", "Disk", "Formats", "GoText", "KVCodec", "MVCC", "Metrics", "Moonraft",
-        "Progress", "StateMachine", "TLS", "TOML", "Text", "Wire", argumentParser, asyncAlgorithms, deque, logging, nio,
-        nioPosix, protobuf),
+    .executableTarget(
+        name: "moonctl",
+        dependencies: resolved([
+            "Accounts", "AdminWire", "Base", "CommandKit", "Cryptography", "GoText", "Metrics", "Moonraft", "Progress",
+            "StateMachine", "TLS", "Text", "Wire", argumentParser, protobuf,
+        ]) + moduleCommands,
+        path: "Sources/Programs/moonctl"),
     // On a file system that ignores case, a target "moonraft" would share its build directory with the library.
     .executableTarget(
         name: "MoonraftServer",
@@ -181,6 +209,9 @@ let tests: [Target] = [
         "APIFixture", imports: "API", "APIOptions", "Base", "BlockingClient", "ModuleFixture", "ModuleKit", "Node",
         "PluginHost", "PluginRuntime", "RPC", "Replica", "StateMachine", "TOML", "Wire", logging, nio, protobuf),
     fixture("Basics", named: "TestBasics"),
+    fixture(
+        "CommandFixture", imports: "AdminWire", "Base", "CommandKit", "RPC", "Shell", "Wire", "moonctl", argumentParser,
+        nioPosix, protobuf),
     fixture(
         "NodeFixture", imports: "Base", "Disk", "KVCodec", "Node", "RaftCore", "Replica", "StateMachine", "TestBasics",
         "Threads"),
@@ -239,30 +270,40 @@ let tests: [Target] = [
         "StateMachine"),
     suite(
         "Modules/Doctor", imports: "API", "APIFixture", "AdminWire", "Base", "Doctor", "Metrics", "ModuleKit", "Node",
-        "RPC", "Replica", "Server", "Settings", "TestBasics", "Wire", logging),
-    suite("Modules/Inspection", imports: "API", "APIFixture", "AdminWire", "Inspection", "Wire"),
+        "RPC", "Replica", "Server", "Settings", "TestBasics", "Wire", logging, exclude: ["Commands"]),
+    suite("Modules/Doctor/Commands", imports: "AdminWire", "CommandFixture", "DoctorCommands", "Moonraft"),
     suite(
-        "Modules/Migration", imports: "API", "APIFixture", "AdminWire", "Base", "KVCodec", "MVCC", "Migration",
+        "Modules/Inspection", imports: "API", "APIFixture", "Inspection", "InspectionMessages", "Wire",
+        exclude: ["Commands"]),
+    suite("Modules/Inspection/Commands", imports: "AdminWire", "Base", "CommandFixture", "InspectionCommands"),
+    suite(
+        "Modules/Migration", imports: "API", "APIFixture", "Base", "KVCodec", "MVCC", "Migration", "MigrationMessages",
         "ModuleKit", "PluginFixture", "PluginRuntime", "Settings", "SettingsFixture", "Snapshots", "StateMachine",
-        "TestBasics"),
+        "TestBasics", exclude: ["Commands"]),
+    suite(
+        "Modules/Migration/Commands", imports: "Bolt", "CommandFixture", "CommandKit", "Cryptography", "Disk",
+        "KVCodec", "MigrationCommands", "MigrationMessages", "Moonraft", "RPC", "StateMachine", "Wire"),
     suite(
         "Modules/Providers", imports: "Base", "HTTPClient", "ModuleKit", "PluginFixture", "PluginRuntime",
         "PluginSinks", "Providers"),
     suite(
         "Modules/RemoteSinks", imports: "API", "APIFixture", "AuditSearch", "Base", "Cryptography", "DNS", "HTTPClient",
         "Logging", "ModuleKit", "PluginFixture", "PluginRuntime", "PluginSinks", "PluginTools", "RPC", "RemoteSinks",
-        "TestBasics", "Text", "Threads", nio, nioHTTP1, nioPosix),
+        "TestBasics", "Text", "Threads", nio, nioHTTP1, nioPosix, exclude: ["Commands"]),
+    suite("Modules/RemoteSinks/Commands", imports: "CommandFixture"),
     suite(
-        "Modules/ReplicatedSettings", imports: "API", "APIFixture", "AdminWire", "ModuleKit", "ReplicatedSettings",
-        "Server", "Settings", "SettingsFixture", "StateMachine", "TOML"),
+        "Modules/ReplicatedSettings", imports: "API", "APIFixture", "ModuleKit", "ReplicatedSettings",
+        "ReplicatedSettingsMessages", "Server", "Settings", "SettingsFixture", "StateMachine", "TOML",
+        exclude: ["Commands"]),
+    suite("Modules/ReplicatedSettings/Commands", imports: "CommandFixture"),
     suite(
         "Modules/SignOn", imports: "API", "APIFixture", "Cryptography", "ModuleKit", "PluginFixture", "PluginRuntime",
-        "SignOn"),
+        "SignOn", exclude: ["Commands"]),
+    suite("Modules/SignOn/Commands", imports: "CommandFixture"),
     suite("Modules/Tracing", imports: "Settings", "Tracing"),
     suite(
-        "Programs/moonctl", imports: "AdminWire", "Base", "Bolt", "Cryptography", "Disk", "GoText", "KVCodec",
-        "Moonraft", "RPC", "Shell", "StateMachine", "TOML", "Text", "Wire", "moonctl", argumentParser, nioPosix,
-        protobuf),
+        "Programs/moonctl", imports: "Base", "CommandFixture", "CommandKit", "GoText", "Moonraft", "RPC", "TOML",
+        "Text", "Wire", "moonctl", protobuf),
     suite(
         "Programs/moonraft", imports: "API", "APIFixture", "Base", "BlockingClient", "KVCodec", "ModuleKit",
         "PluginRuntime", "PluginTools", "RPC", "Replica", "Server", "Settings", "SettingsFixture", "StateMachine",
@@ -360,23 +401,40 @@ func program(_ path: String, imports: Target.Dependency...) -> Target {
     .executableTarget(name: targetName(path), dependencies: resolved(imports), path: path)
 }
 
-/// The targets of a module.
+/// The targets of a module. The first is its part of the server.
 ///
 /// - Parameters:
 ///   - imports: what it imports besides `kitDependencies`.
 ///   - exclude: its files that are not Swift, besides README.md.
 ///   - embedsFiles: whether it has a directory `Files`, whose C code embeds `Files/pages` in the program.
+///   - commands: if it has a directory `Commands`, what that imports besides `commandKitDependencies`.
+///   - messages: the .proto file in its directory `Messages`, which its server code and its commands import.
 @MainActor func module(
-    _ name: String, imports: Target.Dependency..., exclude: [String] = [], embedsFiles: Bool = false
+    _ name: String, imports: Target.Dependency..., exclude: [String] = [], embedsFiles: Bool = false,
+    commands: [Target.Dependency]? = nil, messages: String? = nil
 ) -> [Target] {
     let path = "Sources/Modules/\(name)"
-    let files: [Target] =
-        embedsFiles ? [.target(name: "CMoonraft\(name)", path: "\(path)/Files", exclude: ["pages"])] : []
     let code = Target.target(
-        name: "Moonraft\(name)",
-        dependencies: resolved(["ModuleKit"] + kitDependencies + imports) + files.map { .target(name: $0.name) },
-        path: path, exclude: ["README.md"] + exclude + (embedsFiles ? ["Files"] : []))
-    return [code] + files
+        name: "Moonraft\(name)", dependencies: resolved(["ModuleKit"] + kitDependencies + imports), path: path,
+        exclude: ["README.md"] + exclude)
+    var targets = [code]
+    func add(_ target: String, in directory: String, _ imports: [Target.Dependency], exclude: [String] = []) {
+        targets.append(
+            .target(name: target, dependencies: resolved(imports), path: "\(path)/\(directory)", exclude: exclude))
+        code.exclude.append(directory)
+    }
+    if let commands {
+        add("Moonraft\(name)Commands", in: "Commands", ["CommandKit"] + commandKitDependencies + commands)
+    }
+    if let messages {
+        for target in targets { target.dependencies.append(.target(name: "Moonraft\(name)Messages")) }
+        add("Moonraft\(name)Messages", in: "Messages", ["AdminWire", "Wire", protobuf], exclude: [messages])
+    }
+    if embedsFiles {
+        code.dependencies.append(.target(name: "CMoonraft\(name)"))
+        add("CMoonraft\(name)", in: "Files", [], exclude: ["pages"])
+    }
+    return targets
 }
 
 /// The unit tests of the target with this path below Sources.
@@ -470,7 +528,8 @@ var grpcTransport: Target.Dependency {
         }
     }
     let libraries = all.filter { $0.type != .executable && !$0.isTest && $0.name != "MoonraftPrograms" } + programs
-    let generated = ["MoonraftAdminWire", "MoonraftFormats", "MoonraftWire"]
+    let generated =
+        ["MoonraftAdminWire", "MoonraftFormats", "MoonraftWire"] + all.map(\.name).filter { $0.hasSuffix("Messages") }
     for target in libraries where target.type != .system && !generated.contains(target.name) {
         target.swiftSettings = [.unsafeFlags(["-sanitize=fuzzer,address"])]
         target.cSettings =
@@ -481,12 +540,11 @@ var grpcTransport: Target.Dependency {
         name: "moonraft-fuzz",
         dependencies: resolved([
             "CLua", "CPlainLua", "CZstd", "Moonraft", "API", "APIOptions", "Accounts", "AdminWire", "Archive",
-            "AuditSearch", "AuditView", "Base", "BlockingClient", "Cryptography", "DNS", "Disk", "Doctor", "Formats",
-            "Gzip", "HTTPClient", "KVCodec", "MVCC", "Migration", "ModuleFixture", "ModuleKit", "Node", "Peering",
-            "PluginHost", "PluginRuntime", "PluginSinks", "PluginTools", "RPC", "RaftCore", "RemoteSinks", "Replica",
-            "Server", "Settings",
-            "Snapshots", "StateMachine", "Storage", "TLS", "TOML", "Text", "Tracing", "Wire", "moonctl", logging, nio,
-            nioEmbedded, nioPosix,
+            "AuditSearch", "AuditView", "Base", "BlockingClient", "CommandKit", "Cryptography", "DNS", "Disk", "Doctor",
+            "DoctorCommands", "Formats", "Gzip", "HTTPClient", "KVCodec", "MVCC", "Migration", "ModuleFixture",
+            "ModuleKit", "Node", "Peering", "PluginHost", "PluginRuntime", "PluginSinks", "PluginTools", "RPC",
+            "RaftCore", "RemoteSinks", "Replica", "Server", "Settings", "Snapshots", "StateMachine", "Storage", "TLS",
+            "TOML", "Text", "Tracing", "Wire", "moonctl", logging, nio, nioEmbedded, nioPosix,
         ]),
         path: "Tests/Long/fuzz", exclude: ["README.md", "extremes.dict"],
         linkerSettings: [

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""Checks the targets of Package.swift: the direction of the layers, who imports modules, the longest chain, and the imports of each target.
+"""Checks the targets of Package.swift: the direction of the layers, who imports modules, what each program links, the longest
+chain, and the imports of each target.
 
 ARCHITECTURE.md describes the layers.
 """
@@ -13,7 +14,7 @@ from typing import NamedTuple
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 # The directories of Sources, from the lowest. A target imports those of its own directory, and of those before it.
-LAYERS = ["System", "Support", "Core", "Lua", "EtcdAPI", "Server", "Modules", "Client", "Programs"]
+LAYERS = ["System", "Support", "Core", "Lua", "EtcdAPI", "Server", "Client", "Commands", "Modules", "Programs"]
 # The queue of the plugins' credentials shares its time as the gRPC server does.
 UPWARD_IMPORTS = {("MoonraftPluginHost", "MoonraftRPC")}
 BASIC = {"MoonraftBase", "MoonraftFormats", "MoonraftWire"}
@@ -23,13 +24,17 @@ DETERMINISTIC = {"Moonraft" + name for name in ("Disk", "KVCodec", "MVCC", "Raft
 FOR_CLIENT = {"MoonraftBase", "MoonraftWire", "MoonraftTLS"}
 # Targets that fewer layers may import than their own layer allows.
 IMPORTED_ONLY_BY = {
-    "MoonraftAdminWire": {"Lua", "EtcdAPI", "Server", "Modules", "Programs"},
+    "MoonraftAdminWire": {"Lua", "EtcdAPI", "Server", "Commands", "Modules", "Programs"},
     "MoonraftPluginTools": {"Server", "Modules"},
 }
-# The target with the list of modules.
-MAIN = "MoonraftServer"
-# Package.swift gives each module this target and its dependencies.
-KIT = "MoonraftModuleKit"
+# The targets with a list of modules.
+SERVER, MOONCTL = "MoonraftServer", "moonctl"
+# Package.swift gives the server code and the commands of each module one of these targets and its dependencies.
+KITS = {"": "MoonraftModuleKit", "Commands": "MoonraftCommandKit"}
+# It gives these to the messages of each module.
+FOR_MESSAGES = {"MoonraftAdminWire", "MoonraftWire"}
+# Besides these, moonctl does not link the server code of any module.
+ONLY_FOR_SERVER = {"MoonraftAPI", "MoonraftMember", "MoonraftNode"}
 # A release build compiles the targets of a chain one after the other, however many cores it has.
 MAX_CHAIN_TARGETS = 11
 # This target has no code.
@@ -48,6 +53,8 @@ class Target(NamedTuple):
     module: str | None = None
     #: The directory of Tests/Unit/Modules that has it.
     tested_module: str | None = None
+    #: The directory below that of its module, such as Commands; empty for the module's server code.
+    part: str = ""
 
 
 def read_targets():
@@ -55,12 +62,16 @@ def read_targets():
     targets = {}
     for target in manifest["targets"]:
         top, layer, directory, subdirectory = (target["path"] + "//").split("/")[:4]
+        folder = ROOT / target["path"]
+        excluded = [folder / name for name in target["exclude"]]
+        files = [path for path in folder.rglob("*.swift") if not any(map(path.is_relative_to, excluded))]
         targets[target["name"]] = Target(
             layer if top == "Sources" else None,
             {each[kind][0] for each in target["dependencies"] for kind in ("byName", "target") if kind in each},
-            "\n".join(path.read_text() for path in (ROOT / target["path"]).rglob("*.swift")),
+            "\n".join(path.read_text() for path in files),
             directory if layer == "Modules" else None,
-            subdirectory if (layer, directory) == ("Unit", "Modules") else None)
+            subdirectory if (layer, directory) == ("Unit", "Modules") else None,
+            subdirectory if layer == "Modules" else "")
     del targets[AGGREGATE]
     return targets
 
@@ -71,7 +82,8 @@ def check_imports(targets):
         imports = set(IMPORT.findall(target.source)) & targets.keys()
         for missing in sorted(imports - target.dependencies):
             yield "%s imports %s, but Package.swift does not list it" % (name, missing)
-        given = targets[KIT].dependencies if target.module and KIT in targets else set()
+        kit = KITS.get(target.part) if target.module else None
+        given = targets[kit].dependencies if kit in targets else FOR_MESSAGES if target.part == "Messages" else set()
         for unused in sorted(target.dependencies - imports - given):
             yield "%s does not import %s, but Package.swift lists it" % (name, unused)
         if target.layer and ALL_OF_FOUNDATION.search(target.source):
@@ -92,10 +104,23 @@ def check_layers(targets):
     for name, target in targets.items():
         for used in sorted(target.dependencies):
             if targets[used].module:
-                if name != MAIN and targets[used].module not in (target.module, target.tested_module):
+                if name not in (SERVER, MOONCTL) and targets[used].module not in (target.module, target.tested_module):
                     yield "%s imports the module %s; only its own tests and the list in Modules.swift may" % (name, used)
             elif target.layer and not may_import(name, target, used, targets[used]):
                 yield "%s belongs to %s, which may not import %s" % (name, target.layer, used)
+
+
+def check_programs(targets):
+    """Neither program links the other's code, not even through other targets."""
+    @functools.cache
+    def linked(name):
+        return {name}.union(*map(linked, targets[name].dependencies))
+
+    of_server = ONLY_FOR_SERVER | {name for name, target in targets.items() if target.module and not target.part}
+    of_moonctl = {name for name, target in targets.items() if target.layer in ("Client", "Commands") or target.part == "Commands"}
+    for program, foreign in (MOONCTL, of_server), (SERVER, of_moonctl):
+        for used in sorted(linked(program) & foreign) if program in targets else ():
+            yield "%s links %s, which belongs to the other program" % (program, used)
 
 
 def check_chains(targets):
@@ -110,7 +135,7 @@ def check_chains(targets):
 
 def faults(targets):
     # An import of a higher layer usually closes a cycle, in which no chain would end.
-    return [*check_imports(targets), *check_layers(targets)] or list(check_chains(targets))
+    return [*check_imports(targets), *check_layers(targets)] or [*check_programs(targets), *check_chains(targets)]
 
 
 if __name__ == "__main__":

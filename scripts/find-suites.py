@@ -17,8 +17,14 @@ DECLARATION = re.compile(
 
 
 def targets() -> dict[str, Path]:
-    suites = {f"{path.parent.name}_{path.name}Tests": path for path in ROOT.glob("Tests/Unit/*/*/")}
+    unit = ROOT / "Tests/Unit"
+    suites = {"_".join(path.relative_to(unit).parts) + "Tests": path for path in [*unit.glob("*/*/"), *unit.glob("Modules/*/Commands/")]}
     return suites | {"SimulatorTests": ROOT / "Tests/Simulator/SimulationTests"}
+
+
+def files(suite: Path) -> Iterator[Path]:
+    """The tests of a module's commands are a suite of their own."""
+    return (file for file in suite.rglob("*.swift") if not file.is_relative_to(suite / "Commands"))
 
 
 def test_names(target: str, source: str) -> Iterator[str]:
@@ -33,7 +39,7 @@ def test_names(target: str, source: str) -> Iterator[str]:
 def directories(pattern: str) -> list[str]:
     return sorted(
         str(directory.relative_to(ROOT)) for target, directory in targets().items()
-        if any(re.search(pattern, name) for file in directory.rglob("*.swift") for name in test_names(target, file.read_text())))
+        if any(re.search(pattern, name) for file in files(directory) for name in test_names(target, file.read_text())))
 
 
 if __name__ == "__main__":

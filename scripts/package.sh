@@ -35,6 +35,7 @@ done
 documents=(README.md ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md SECURITY.md UPGRADING.md RELEASING.md docs deploy proto)
 printf '%s\n' "${documents[@]}" >"$source/debian/moonraft.docs"
 cp -r "${documents[@]}" deploy/moonraft.toml deploy/systemd/moonraft-backup "$source/"
+cp Sources/Modules/*/Messages/*.proto "$source/proto/"
 rm -r "$source"/deploy/{debian,program.c}
 cp config/*.toml "$source/config/"
 cp scripts/cluster.sh "$source/scripts/"

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Generates Swift code with protoc and the plugin of the swift-protobuf version in Package.swift: Wire and AdminWire in
-# Sources/Support from proto/, Formats from proto/formats/, and the code of a module from the .proto files in its directory.
-# The result is committed, so that a build needs neither tool.
+# Sources/Support from proto/, Formats from proto/formats/, and the code of a module from the .proto files in its directory and
+# in its Messages. The result is committed, so that a build needs neither tool.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -21,7 +21,7 @@ generate() {
         --swift_opt=Visibility=Package --swift_opt=FileNaming=DropPath "$@"
 }
 
-admin=(proto/{diagnosis,holdings,inspection,migration,settings,signon,statistics}.proto)
+admin=(proto/{diagnosis,dry_run,holdings,key_history,statistics}.proto)
 wire=()
 for file in proto/*.proto; do [[ " ${admin[*]} " == *" $file "* ]] || wire+=("$file"); done
 
@@ -40,9 +40,16 @@ mkdir -p .build-tools
 generate Sources/Support/Wire "${wire[@]}"
 generate Sources/Support/AdminWire --swift_opt=ProtoPathModuleMappings="$mappings" "${admin[@]}"
 generate Sources/Support/Formats --swift_opt=ProtoPathModuleMappings="$mappings" proto/formats/*.proto
+shopt -s nullglob
 for module in Sources/Modules/*; do
+    options=(--swift_opt=ProtoPathModuleMappings="$mappings")
+    shared=("$module"/Messages/*.proto)
+    if [ ${#shared[@]} -gt 0 ]; then
+        options+=(--proto_path="$module/Messages")
+        generate "$module/Messages" "${options[@]}" "${shared[@]}"
+        mapping "Moonraft${module##*/}Messages" "${shared[@]##*/}" >>"$mappings"
+    fi
     files=("$module"/*.proto)
-    [ ! -e "${files[0]}" ] ||
-        generate "$module" --proto_path="$module" --swift_opt=ProtoPathModuleMappings="$mappings" "${files[@]}"
+    [ ${#files[@]} -eq 0 ] || generate "$module" "${options[@]}" --proto_path="$module" "${files[@]}"
 done
 git --no-pager diff --stat -- '*.pb.swift'

@@ -90,14 +90,19 @@ package final class ArchiveModule: Module {
     package func addStatistics(to member: inout Moonraftpb_MemberStatistics) {
         guard let archiver else { return }
         let statistics = archiver.statistics
-        member.backups = .with {
-            $0.failing = statistics.isFailing
-            guard statistics.restorableTime > 0 else { return }
-            $0.ageSeconds = max(0, secondsSince1970() - statistics.restorableTime)
-            $0.late = $0.ageSeconds > maxAge(archiver.options)
-            $0.windowStartAgeSeconds = max(0, secondsSince1970() - statistics.windowStartTime)
-            if statistics.provenTime > 0 { $0.proofAgeSeconds = max(0, secondsSince1970() - statistics.provenTime) }
-        }
+        // Whether this member's last attempt has failed.
+        member.figures["backup_failing"] = statistics.isFailing ? 1 : 0
+        guard statistics.restorableTime > 0 else { return }
+        // The age of the newest point that can be restored.
+        let age = max(0, secondsSince1970() - statistics.restorableTime)
+        member.figures["backup_age_seconds"] = age
+        // Whether that point is older than the settings let one expect.
+        member.figures["backup_late"] = age > maxAge(archiver.options) ? 1 : 0
+        // The age of the oldest point from which every later one can be restored.
+        member.figures["backup_window_start_age_seconds"] = max(0, secondsSince1970() - statistics.windowStartTime)
+        guard statistics.provenTime > 0 else { return }
+        // The time since a base backup was last read back.
+        member.figures["backup_proof_age_seconds"] = max(0, secondsSince1970() - statistics.provenTime)
     }
 
     package func writeMetrics(to out: inout Exposition) {

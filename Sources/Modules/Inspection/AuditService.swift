@@ -4,6 +4,7 @@ import MoonraftAdminWire
 import MoonraftAuditSearch
 import MoonraftAuditView
 import MoonraftBase
+import MoonraftInspectionMessages
 import MoonraftModuleKit
 import MoonraftPluginRuntime
 import MoonraftText

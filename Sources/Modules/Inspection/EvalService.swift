@@ -1,8 +1,8 @@
 // moonraftpb.Inspection/Eval: runs an administrator's Lua code against this member's store.
 
 import MoonraftAPI
-import MoonraftAdminWire
 import MoonraftBase
+import MoonraftInspectionMessages
 import MoonraftModuleKit
 import MoonraftPluginHost
 import MoonraftPluginRuntime

@@ -3,6 +3,7 @@
 import MoonraftAPI
 import MoonraftAdminWire
 import MoonraftBase
+import MoonraftInspectionMessages
 import MoonraftModuleKit
 import MoonraftPluginRuntime
 import MoonraftRPC

@@ -1,5 +1,6 @@
 import MoonraftAPI
 import MoonraftAdminWire
+import MoonraftInspectionMessages
 import MoonraftModuleKit
 import MoonraftSettings
 

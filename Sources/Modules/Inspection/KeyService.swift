@@ -2,6 +2,7 @@ import FoundationEssentials
 import MoonraftAPI
 import MoonraftAdminWire
 import MoonraftBase
+import MoonraftInspectionMessages
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftModuleKit

@@ -1,5 +1,5 @@
 import FoundationEssentials
-import MoonraftAdminWire
+import MoonraftInspectionMessages
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftPluginRuntime

@@ -3,8 +3,8 @@
 
 import FoundationEssentials
 import MoonraftAPI
-import MoonraftAdminWire
 import MoonraftBase
+import MoonraftInspectionMessages
 import MoonraftKVCodec
 import MoonraftModuleKit
 import MoonraftPluginRuntime

@@ -2,8 +2,8 @@
 
 import FoundationEssentials
 import MoonraftAPI
-import MoonraftAdminWire
 import MoonraftBase
+import MoonraftInspectionMessages
 import MoonraftModuleKit
 import MoonraftPluginHost
 import MoonraftPluginRuntime

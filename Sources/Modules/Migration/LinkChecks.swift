@@ -1,5 +1,5 @@
-import MoonraftAdminWire
 import MoonraftMetrics
+import MoonraftMigrationMessages
 import MoonraftModuleKit
 import MoonraftProgress
 

@@ -2,8 +2,8 @@
 
 import FoundationEssentials
 import MoonraftAPI
-import MoonraftAdminWire
 import MoonraftBase
+import MoonraftMigrationMessages
 import MoonraftModuleKit
 import MoonraftStateMachine
 import MoonraftThreads

@@ -1,8 +1,8 @@
 import Logging
 import MoonraftAPI
-import MoonraftAdminWire
 import MoonraftBase
 import MoonraftMetrics
+import MoonraftMigrationMessages
 import MoonraftModuleKit
 import MoonraftSettings
 import MoonraftStateMachine

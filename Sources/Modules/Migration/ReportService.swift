@@ -2,8 +2,8 @@
 
 import CMoonraftSupport
 import MoonraftAPI
-import MoonraftAdminWire
 import MoonraftBase
+import MoonraftMigrationMessages
 import MoonraftModuleKit
 import MoonraftThreads
 import MoonraftWire

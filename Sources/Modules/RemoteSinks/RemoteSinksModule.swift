@@ -1,10 +1,10 @@
 import MoonraftAPI
-import MoonraftAdminWire
 import MoonraftBase
 import MoonraftMetrics
 import MoonraftModuleKit
 import MoonraftPluginHost
 import MoonraftPluginRuntime
+import MoonraftRemoteSinksMessages
 import MoonraftWire
 
 extension Method {

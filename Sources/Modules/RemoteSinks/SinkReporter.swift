@@ -1,8 +1,8 @@
-import MoonraftAdminWire
 import MoonraftBase
 import MoonraftMetrics
 import MoonraftPluginRuntime
 import MoonraftPluginSinks
+import MoonraftRemoteSinksMessages
 import MoonraftThreads
 
 /// This member's part of a call of the service Sinks. It waits for the disk and for receivers, so it needs its own thread.

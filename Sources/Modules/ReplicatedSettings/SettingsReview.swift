@@ -1,6 +1,6 @@
-import MoonraftAdminWire
 import MoonraftBase
 import MoonraftModuleKit
+import MoonraftReplicatedSettingsMessages
 import MoonraftSettings
 import MoonraftStateMachine
 

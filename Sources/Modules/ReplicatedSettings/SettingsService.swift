@@ -4,11 +4,11 @@
 
 import MoonraftAPI
 import MoonraftAPIOptions
-import MoonraftAdminWire
 import MoonraftBase
 import MoonraftModuleKit
 import MoonraftPluginRuntime
 import MoonraftRPC
+import MoonraftReplicatedSettingsMessages
 import MoonraftSettings
 import MoonraftStateMachine
 import MoonraftThreads

@@ -1,9 +1,9 @@
 import FoundationEssentials
 import MoonraftAPI
-import MoonraftAdminWire
 import MoonraftBase
 import MoonraftModuleKit
 import MoonraftPluginRuntime
+import MoonraftSignOnMessages
 import MoonraftStateMachine
 import MoonraftWire
 

@@ -1,4 +1,5 @@
 import ArgumentParser
+import MoonraftCommandKit
 
 /// The command line client. Its names, flags, output formats and exit codes are etcdctl's.
 @main
@@ -31,17 +32,13 @@ struct Moonctl: AsyncParsableCommand {
               128  wrong arguments
             """,
         subcommands: [
-            AlarmCommands.self, AuditCommand.self, AuthCommands.self, CallCommand.self, CompactionCommand.self,
-            ConfigCommands.self, ContextCommands.self, CreateSecretsCommand.self,
-            DefragCommand.self, DelCommand.self, DoctorCommand.self, EditCommand.self, ElectCommand.self,
-            EndCommand.self, EndpointCommands.self,
-            ExportCommand.self, GetCommand.self, HistoryCommand.self, ImportCommand.self, LeaseCommands.self,
-            ListCommand.self, LockCommand.self,
-            MemberCommands.self, MigrateCommand.self, MoveLeaderCommand.self, PluginCommands.self,
-            PutCommand.self, RoleCommands.self, SinkCommands.self, SnapshotCommands.self,
-            TopCommand.self, TrialCommand.self, TxnCommand.self,
-            UndoCommand.self, UsageCommand.self, UserCommands.self, VersionCommand.self, WatchCommand.self,
-        ])
+            AlarmCommands.self, AuthCommands.self, CallCommand.self, CompactionCommand.self, ContextCommands.self,
+            CreateSecretsCommand.self, DefragCommand.self, DelCommand.self, EditCommand.self, ElectCommand.self,
+            EndpointCommands.self, ExportCommand.self, GetCommand.self, ImportCommand.self, LeaseCommands.self,
+            LockCommand.self, MemberCommands.self, MoveLeaderCommand.self, PluginCommands.self, PutCommand.self,
+            RoleCommands.self, SnapshotCommands.self, TxnCommand.self, UserCommands.self, VersionCommand.self,
+            WatchCommand.self,
+        ].merged(with: \.topLevel))
 
     @OptionGroup(title: "Global options") var global: GlobalFlags
 

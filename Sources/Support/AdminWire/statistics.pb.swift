@@ -132,20 +132,16 @@ package nonisolated struct Moonraftpb_MemberStatistics: @unchecked Sendable {
     set {_uniqueStorage()._calls = newValue}
   }
 
-  /// Absent if this member makes no backups.
-  package var backups: Moonraftpb_BackupStatistics {
-    get {_storage._backups ?? Moonraftpb_BackupStatistics()}
-    set {_uniqueStorage()._backups = newValue}
-  }
-  /// Returns true if `backups` has been explicitly set.
-  package var hasBackups: Bool {_storage._backups != nil}
-  /// Clears the value of `backups`. Subsequent reads from it will return its default value.
-  package mutating func clearBackups() {_uniqueStorage()._backups = nil}
-
   /// Whether the cluster is a read-only copy of etcd.
   package var readOnly: Bool {
     get {_storage._readOnly}
     set {_uniqueStorage()._readOnly = newValue}
+  }
+
+  /// What modules add, by names that they choose.
+  package var figures: Dictionary<String,Int64> {
+    get {_storage._figures}
+    set {_uniqueStorage()._figures = newValue}
   }
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -153,56 +149,6 @@ package nonisolated struct Moonraftpb_MemberStatistics: @unchecked Sendable {
   package init() {}
 
   fileprivate var _storage = _StorageClass.defaultInstance
-}
-
-package nonisolated struct Moonraftpb_BackupStatistics: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// The age of the newest point that can be restored. Absent if there is none.
-  package var ageSeconds: Int64 {
-    get {_ageSeconds ?? 0}
-    set {_ageSeconds = newValue}
-  }
-  /// Returns true if `ageSeconds` has been explicitly set.
-  package var hasAgeSeconds: Bool {self._ageSeconds != nil}
-  /// Clears the value of `ageSeconds`. Subsequent reads from it will return its default value.
-  package mutating func clearAgeSeconds() {self._ageSeconds = nil}
-
-  /// Whether that point is older than the settings let one expect.
-  package var late: Bool = false
-
-  /// Whether this member's last attempt has failed.
-  package var failing: Bool = false
-
-  /// The age of the oldest point from which every later one can be restored. Absent if there is none.
-  package var windowStartAgeSeconds: Int64 {
-    get {_windowStartAgeSeconds ?? 0}
-    set {_windowStartAgeSeconds = newValue}
-  }
-  /// Returns true if `windowStartAgeSeconds` has been explicitly set.
-  package var hasWindowStartAgeSeconds: Bool {self._windowStartAgeSeconds != nil}
-  /// Clears the value of `windowStartAgeSeconds`. Subsequent reads from it will return its default value.
-  package mutating func clearWindowStartAgeSeconds() {self._windowStartAgeSeconds = nil}
-
-  /// The time since a base backup was last read back. Absent if none was.
-  package var proofAgeSeconds: Int64 {
-    get {_proofAgeSeconds ?? 0}
-    set {_proofAgeSeconds = newValue}
-  }
-  /// Returns true if `proofAgeSeconds` has been explicitly set.
-  package var hasProofAgeSeconds: Bool {self._proofAgeSeconds != nil}
-  /// Clears the value of `proofAgeSeconds`. Subsequent reads from it will return its default value.
-  package mutating func clearProofAgeSeconds() {self._proofAgeSeconds = nil}
-
-  package var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  package init() {}
-
-  fileprivate var _ageSeconds: Int64? = nil
-  fileprivate var _windowStartAgeSeconds: Int64? = nil
-  fileprivate var _proofAgeSeconds: Int64? = nil
 }
 
 /// Another member, as this one sees it.
@@ -282,13 +228,70 @@ package nonisolated struct Moonraftpb_PluginDecision: Sendable {
   package init() {}
 }
 
+/// A script has raised an error or spent its budget.
+package nonisolated struct Moonraftpb_PluginFailure: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var requestID: String = String()
+
+  /// Milliseconds since 1970.
+  package var time: Int64 = 0
+
+  package var plugin: String = String()
+
+  package var version: String = String()
+
+  package var hook: String = String()
+
+  /// The call, and its procedure, timer, job, lease or first key.
+  package var rpc: String = String()
+
+  package var subject: String = String()
+
+  package var user: String = String()
+
+  package var error: String = String()
+
+  /// The calls in Lua that have led to it, innermost first.
+  package var traceback: [String] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+/// Why a response lacks all or a part of what one member knows.
+package nonisolated struct Moonraftpb_MemberProblem: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var member: String = String()
+
+  package var message: String = String()
+
+  /// Of a search for audit records: the time for which they are missing, in RFC 3339. Each is empty if it is unknown.
+  package var since: String = String()
+
+  package var until: String = String()
+
+  /// Whether another search would lack these records too.
+  package var lasting: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
 
 fileprivate nonisolated let _protobuf_package = "moonraftpb"
 
 nonisolated extension Moonraftpb_MemberStatistics: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MemberStatistics"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}leader\0\u{3}commit_index\0\u{3}applied_index\0\u{3}db_size\0\u{3}db_size_in_use\0\u{3}db_size_quota\0\u{1}keys\0\u{3}compact_revision\0\u{1}alarms\0\u{1}peers\0\u{1}connections\0\u{3}watch_streams\0\u{1}watchers\0\u{3}slow_watchers\0\u{3}waiting_revisions\0\u{1}milliseconds\0\u{1}calls\0\u{1}backups\0\u{3}read_only\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}leader\0\u{3}commit_index\0\u{3}applied_index\0\u{3}db_size\0\u{3}db_size_in_use\0\u{3}db_size_quota\0\u{1}keys\0\u{3}compact_revision\0\u{1}alarms\0\u{1}peers\0\u{1}connections\0\u{3}watch_streams\0\u{1}watchers\0\u{3}slow_watchers\0\u{3}waiting_revisions\0\u{1}milliseconds\0\u{1}calls\0\u{4}\u{2}read_only\0\u{1}figures\0\u{c}\u{13}\u{1}")
 
   fileprivate class _StorageClass {
     var _header: MoonraftWire.Etcdserverpb_ResponseHeader? = nil
@@ -309,8 +312,8 @@ nonisolated extension Moonraftpb_MemberStatistics: SwiftProtobuf.Message, SwiftP
     var _waitingRevisions: UInt64 = 0
     var _milliseconds: UInt64 = 0
     var _calls: [Moonraftpb_CallStatistics] = []
-    var _backups: Moonraftpb_BackupStatistics? = nil
     var _readOnly: Bool = false
+    var _figures: Dictionary<String,Int64> = [:]
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -339,8 +342,8 @@ nonisolated extension Moonraftpb_MemberStatistics: SwiftProtobuf.Message, SwiftP
       _waitingRevisions = source._waitingRevisions
       _milliseconds = source._milliseconds
       _calls = source._calls
-      _backups = source._backups
       _readOnly = source._readOnly
+      _figures = source._figures
     }
   }
 
@@ -377,8 +380,8 @@ nonisolated extension Moonraftpb_MemberStatistics: SwiftProtobuf.Message, SwiftP
         case 16: try { try decoder.decodeSingularUInt64Field(value: &_storage._waitingRevisions) }()
         case 17: try { try decoder.decodeSingularUInt64Field(value: &_storage._milliseconds) }()
         case 18: try { try decoder.decodeRepeatedMessageField(value: &_storage._calls) }()
-        case 19: try { try decoder.decodeSingularMessageField(value: &_storage._backups) }()
         case 20: try { try decoder.decodeSingularBoolField(value: &_storage._readOnly) }()
+        case 21: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufInt64>.self, value: &_storage._figures) }()
         default: break
         }
       }
@@ -445,11 +448,11 @@ nonisolated extension Moonraftpb_MemberStatistics: SwiftProtobuf.Message, SwiftP
       if !_storage._calls.isEmpty {
         try visitor.visitRepeatedMessageField(value: _storage._calls, fieldNumber: 18)
       }
-      try { if let v = _storage._backups {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 19)
-      } }()
       if _storage._readOnly != false {
         try visitor.visitSingularBoolField(value: _storage._readOnly, fieldNumber: 20)
+      }
+      if !_storage._figures.isEmpty {
+        try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufInt64>.self, value: _storage._figures, fieldNumber: 21)
       }
     }
     try unknownFields.traverse(visitor: &visitor)
@@ -478,66 +481,12 @@ nonisolated extension Moonraftpb_MemberStatistics: SwiftProtobuf.Message, SwiftP
         if _storage._waitingRevisions != rhs_storage._waitingRevisions {return false}
         if _storage._milliseconds != rhs_storage._milliseconds {return false}
         if _storage._calls != rhs_storage._calls {return false}
-        if _storage._backups != rhs_storage._backups {return false}
         if _storage._readOnly != rhs_storage._readOnly {return false}
+        if _storage._figures != rhs_storage._figures {return false}
         return true
       }
       if !storagesAreEqual {return false}
     }
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Moonraftpb_BackupStatistics: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  package static let protoMessageName: String = _protobuf_package + ".BackupStatistics"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}age_seconds\0\u{1}late\0\u{1}failing\0\u{3}window_start_age_seconds\0\u{3}proof_age_seconds\0")
-
-  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularInt64Field(value: &self._ageSeconds) }()
-      case 2: try { try decoder.decodeSingularBoolField(value: &self.late) }()
-      case 3: try { try decoder.decodeSingularBoolField(value: &self.failing) }()
-      case 4: try { try decoder.decodeSingularInt64Field(value: &self._windowStartAgeSeconds) }()
-      case 5: try { try decoder.decodeSingularInt64Field(value: &self._proofAgeSeconds) }()
-      default: break
-      }
-    }
-  }
-
-  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._ageSeconds {
-      try visitor.visitSingularInt64Field(value: v, fieldNumber: 1)
-    } }()
-    if self.late != false {
-      try visitor.visitSingularBoolField(value: self.late, fieldNumber: 2)
-    }
-    if self.failing != false {
-      try visitor.visitSingularBoolField(value: self.failing, fieldNumber: 3)
-    }
-    try { if let v = self._windowStartAgeSeconds {
-      try visitor.visitSingularInt64Field(value: v, fieldNumber: 4)
-    } }()
-    try { if let v = self._proofAgeSeconds {
-      try visitor.visitSingularInt64Field(value: v, fieldNumber: 5)
-    } }()
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  package static func ==(lhs: Moonraftpb_BackupStatistics, rhs: Moonraftpb_BackupStatistics) -> Bool {
-    if lhs._ageSeconds != rhs._ageSeconds {return false}
-    if lhs.late != rhs.late {return false}
-    if lhs.failing != rhs.failing {return false}
-    if lhs._windowStartAgeSeconds != rhs._windowStartAgeSeconds {return false}
-    if lhs._proofAgeSeconds != rhs._proofAgeSeconds {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -708,6 +657,131 @@ nonisolated extension Moonraftpb_PluginDecision: SwiftProtobuf.Message, SwiftPro
     if lhs.user != rhs.user {return false}
     if lhs.peer != rhs.peer {return false}
     if lhs.microseconds != rhs.microseconds {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Moonraftpb_PluginFailure: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".PluginFailure"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}request_id\0\u{1}time\0\u{1}plugin\0\u{1}version\0\u{1}hook\0\u{1}rpc\0\u{1}subject\0\u{1}user\0\u{1}error\0\u{1}traceback\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.requestID) }()
+      case 2: try { try decoder.decodeSingularInt64Field(value: &self.time) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.plugin) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.version) }()
+      case 5: try { try decoder.decodeSingularStringField(value: &self.hook) }()
+      case 6: try { try decoder.decodeSingularStringField(value: &self.rpc) }()
+      case 7: try { try decoder.decodeSingularStringField(value: &self.subject) }()
+      case 8: try { try decoder.decodeSingularStringField(value: &self.user) }()
+      case 9: try { try decoder.decodeSingularStringField(value: &self.error) }()
+      case 10: try { try decoder.decodeRepeatedStringField(value: &self.traceback) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.requestID.isEmpty {
+      try visitor.visitSingularStringField(value: self.requestID, fieldNumber: 1)
+    }
+    if self.time != 0 {
+      try visitor.visitSingularInt64Field(value: self.time, fieldNumber: 2)
+    }
+    if !self.plugin.isEmpty {
+      try visitor.visitSingularStringField(value: self.plugin, fieldNumber: 3)
+    }
+    if !self.version.isEmpty {
+      try visitor.visitSingularStringField(value: self.version, fieldNumber: 4)
+    }
+    if !self.hook.isEmpty {
+      try visitor.visitSingularStringField(value: self.hook, fieldNumber: 5)
+    }
+    if !self.rpc.isEmpty {
+      try visitor.visitSingularStringField(value: self.rpc, fieldNumber: 6)
+    }
+    if !self.subject.isEmpty {
+      try visitor.visitSingularStringField(value: self.subject, fieldNumber: 7)
+    }
+    if !self.user.isEmpty {
+      try visitor.visitSingularStringField(value: self.user, fieldNumber: 8)
+    }
+    if !self.error.isEmpty {
+      try visitor.visitSingularStringField(value: self.error, fieldNumber: 9)
+    }
+    if !self.traceback.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.traceback, fieldNumber: 10)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Moonraftpb_PluginFailure, rhs: Moonraftpb_PluginFailure) -> Bool {
+    if lhs.requestID != rhs.requestID {return false}
+    if lhs.time != rhs.time {return false}
+    if lhs.plugin != rhs.plugin {return false}
+    if lhs.version != rhs.version {return false}
+    if lhs.hook != rhs.hook {return false}
+    if lhs.rpc != rhs.rpc {return false}
+    if lhs.subject != rhs.subject {return false}
+    if lhs.user != rhs.user {return false}
+    if lhs.error != rhs.error {return false}
+    if lhs.traceback != rhs.traceback {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Moonraftpb_MemberProblem: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".MemberProblem"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}member\0\u{1}message\0\u{1}since\0\u{1}until\0\u{1}lasting\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.member) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.message) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.since) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.until) }()
+      case 5: try { try decoder.decodeSingularBoolField(value: &self.lasting) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.member.isEmpty {
+      try visitor.visitSingularStringField(value: self.member, fieldNumber: 1)
+    }
+    if !self.message.isEmpty {
+      try visitor.visitSingularStringField(value: self.message, fieldNumber: 2)
+    }
+    if !self.since.isEmpty {
+      try visitor.visitSingularStringField(value: self.since, fieldNumber: 3)
+    }
+    if !self.until.isEmpty {
+      try visitor.visitSingularStringField(value: self.until, fieldNumber: 4)
+    }
+    if self.lasting != false {
+      try visitor.visitSingularBoolField(value: self.lasting, fieldNumber: 5)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Moonraftpb_MemberProblem, rhs: Moonraftpb_MemberProblem) -> Bool {
+    if lhs.member != rhs.member {return false}
+    if lhs.message != rhs.message {return false}
+    if lhs.since != rhs.since {return false}
+    if lhs.until != rhs.until {return false}
+    if lhs.lasting != rhs.lasting {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -52,6 +52,18 @@ def test_only_its_own_tests_import_a_module(tested_module):
     assert faults(Console=console, MoonraftServer=target("Programs", "Console"), Tests=target(None, "MoonraftServer")) == []
 
 
+def test_neither_program_links_the_code_of_the_other():
+    doctor = target("Modules")._replace(module="Doctor")
+    commands = doctor._replace(part="Commands")
+    foreign = " links %s, which belongs to the other program"
+    assert faults(Doctor=doctor, Top=commands, MoonraftServer=target("Programs", "Doctor"), moonctl=target("Programs", "Top")) == []
+    assert faults(Doctor=doctor, moonctl=target("Programs", "Doctor")) == ["moonctl" + foreign % "Doctor"]
+    assert faults(Top=commands, MoonraftServer=target("Programs", "Top")) == ["MoonraftServer" + foreign % "Top"]
+    assert faults(MoonraftNode=target("Core"), Kit=target("Commands", "MoonraftNode"), moonctl=target("Programs", "Kit")) == [
+        "moonctl" + foreign % "MoonraftNode"]
+    assert faults(Moonraft=target("Client"), MoonraftServer=target("Programs", "Moonraft")) == ["MoonraftServer" + foreign % "Moonraft"]
+
+
 def test_a_target_lists_exactly_its_imports():
     assert faults(A=Target("Core", {"B"}, "@preconcurrency import struct C.Value"), B=target("Core"), C=target("Core")) == [
         "A imports C, but Package.swift does not list it", "A does not import B, but Package.swift lists it"]

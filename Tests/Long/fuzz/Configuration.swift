@@ -10,11 +10,11 @@ import MoonraftSettings
 import MoonraftTOML
 import MoonraftText
 
+@testable import MoonraftCommandKit
 @testable import MoonraftCryptography
 @testable import MoonraftPluginRuntime
 @testable import MoonraftPluginSinks
 @testable import MoonraftPluginTools
-@testable import moonctl
 
 private let allSettings = SettingTable(allModules)
 

@@ -10,9 +10,9 @@ import MoonraftWire
 import NIOCore
 
 @testable import MoonraftAPI
+@testable import MoonraftDoctorCommands
 @testable import MoonraftPeering
 @testable import MoonraftReplica
-@testable import moonctl
 
 var sampleTxn: [UInt8] {
     Txn(

@@ -28,7 +28,7 @@ final class ServedNode {
 
     /// What the node reported for its log.
     private final class LogEvents: Sendable {
-        let all = Mutex([NodeLogEvent]())
+        let all = Mutex<[NodeLogEvent]>([])
     }
 
     /// - Parameters:

@@ -1,5 +1,5 @@
 import FoundationEssentials
-import MoonraftAdminWire
+import MoonraftMigrationMessages
 import MoonraftPluginRuntime
 import MoonraftStateMachine
 import MoonraftText

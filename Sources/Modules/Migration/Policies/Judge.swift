@@ -3,7 +3,7 @@
 // The hooks run on each request that can have made the change. A verdict counts if they all agree on it, and if no hook has
 // read anything that only the real request could tell, such as the user.
 
-import MoonraftAdminWire
+import MoonraftMigrationMessages
 import MoonraftPluginRuntime
 
 typealias Finding = Moonraftpb_PolicyFindings.Finding

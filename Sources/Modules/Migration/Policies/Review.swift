@@ -1,8 +1,8 @@
 import FoundationEssentials
-import MoonraftAdminWire
 import MoonraftBase
 import MoonraftKVCodec
 import MoonraftMVCC
+import MoonraftMigrationMessages
 import MoonraftModuleKit
 import MoonraftPluginRuntime
 import MoonraftThreads

@@ -14,6 +14,7 @@
 // library would quote the extra words, which may be passwords.
 
 import ArgumentParser
+import MoonraftCommandKit
 import MoonraftGoText
 import MoonraftText
 
@@ -99,8 +100,9 @@ struct CommandLineAdapter {
         command = next
         path.append(next.name)
         if isGroup { return }
-        if next == LocalPluginCommands.Scan.self, try readLiveScan(rest) { return rest = [] }
         if next is any LocalPluginCommand.Type {
+            let live = subcommands.first { ($0 as? any LiveCommand.Type)?.localName == next.name }
+            if let live, try readLive(live, rest) { return rest = [] }
             forwarded = rest.map { text($0) }
             rest = []
             return
@@ -111,12 +113,12 @@ struct CommandLineAdapter {
     }
 
     /// `plugin scan` reads a running cluster with `--live`, or with `--endpoints` and no file. Returns false for a local scan.
-    private mutating func readLiveScan(_ rest: Words) throws -> Bool {
+    private mutating func readLive(_ liveCommand: any ParsableCommand.Type, _ rest: Words) throws -> Bool {
         let names = (unknown.map(\.word) + rest).map(flagName)
         guard names.contains("--live") || names.contains("--endpoints") else { return false }
         var live = self
-        live.command = PluginLiveScan.self
-        live.path[path.count - 1] = PluginLiveScan.name
+        live.command = liveCommand
+        live.path[path.count - 1] = liveCommand.name
         live.signature = CommandSignature(of: live.path)
         live.unknown = []
         do {

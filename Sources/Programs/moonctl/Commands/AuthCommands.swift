@@ -1,5 +1,6 @@
 import ArgumentParser
 import Moonraft
+import MoonraftCommandKit
 import MoonraftWire
 import SwiftProtobuf
 
@@ -7,9 +8,7 @@ import SwiftProtobuf
 struct AuthCommands: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "auth", abstract: "Enables or disables authentication, and says who you are.",
-        subcommands: [
-            AuthApplyCommand.self, CanICommand.self, Disable.self, Enable.self, Status.self, WhoAmICommand.self,
-        ])
+        subcommands: [AuthApplyCommand.self, Disable.self, Enable.self, Status.self].merged(with: \.auth))
 
     struct Enable: ClientCommand {
         static let configuration = CommandConfiguration(

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Moonraft
 import MoonraftAdminWire
+import MoonraftCommandKit
 import MoonraftText
 import MoonraftWire
 

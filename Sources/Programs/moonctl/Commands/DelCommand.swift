@@ -1,6 +1,7 @@
 import ArgumentParser
 import Moonraft
 import MoonraftAdminWire
+import MoonraftCommandKit
 import MoonraftWire
 
 /// `del`: deletes one key or a range.

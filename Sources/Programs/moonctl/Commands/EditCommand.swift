@@ -2,6 +2,7 @@ import ArgumentParser
 import FoundationEssentials
 import Glibc
 import Moonraft
+import MoonraftCommandKit
 
 /// `edit`: changes a value in the user's editor. It never overwrites somebody else's change, and never loses the text.
 struct EditCommand: ClientCommand {

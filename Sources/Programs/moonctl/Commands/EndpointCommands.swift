@@ -1,5 +1,6 @@
 import ArgumentParser
 import Moonraft
+import MoonraftCommandKit
 import MoonraftWire
 
 /// `endpoint health | status | hashkv`: queries every endpoint separately.

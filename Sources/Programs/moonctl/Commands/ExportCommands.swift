@@ -4,6 +4,7 @@ import ArgumentParser
 import FoundationEssentials
 import Glibc
 import Moonraft
+import MoonraftCommandKit
 import MoonraftText
 
 /// One line of an export. Text stays readable, and other bytes are Base64.

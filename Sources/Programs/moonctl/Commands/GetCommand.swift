@@ -1,5 +1,6 @@
 import ArgumentParser
 import Moonraft
+import MoonraftCommandKit
 import MoonraftGoText
 import MoonraftWire
 

@@ -2,8 +2,8 @@
 // need one program for plugins, and these commands need no Lua or LMDB in moonctl.
 
 import ArgumentParser
-import FoundationEssentials
 import Glibc
+import MoonraftCommandKit
 
 /// A command of `moonraft plugin`, which replaces this process. That program reads all words after the command's name.
 protocol LocalPluginCommand: ParsableCommand {
@@ -78,17 +78,5 @@ enum LocalPluginCommands {
         static let configuration = CommandConfiguration(
             commandName: "types", abstract: "Prints the types of the plugin API for editors.")
         @Argument(help: .ignored) var arguments: [String] = []
-    }
-}
-
-/// A plugin on this machine is one Lua file, or a directory with a manifest.
-enum PluginPath {
-    static func holdsPlugin(_ path: String) -> Bool {
-        FileManager.default.fileExists(atPath: name(ofFile: path) == nil ? path + "/plugin.toml" : path)
-    }
-
-    /// `guard` for `plugins/guard.lua`; nil for a directory.
-    static func name(ofFile path: String) -> String? {
-        path.hasSuffix(".lua") ? path.split(separator: "/").last.map { String($0.dropLast(4)) } : nil
     }
 }

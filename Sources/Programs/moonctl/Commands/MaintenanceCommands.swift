@@ -1,5 +1,6 @@
 import ArgumentParser
 import Moonraft
+import MoonraftCommandKit
 import MoonraftMetrics
 import MoonraftProgress
 import MoonraftWire

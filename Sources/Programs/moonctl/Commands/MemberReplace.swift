@@ -9,6 +9,7 @@
 import ArgumentParser
 import Moonraft
 import MoonraftBase
+import MoonraftCommandKit
 import MoonraftGoText
 import MoonraftWire
 

@@ -2,6 +2,7 @@
 
 import ArgumentParser
 import FoundationEssentials
+import MoonraftCommandKit
 import MoonraftWire
 
 enum BindingMode: String, CaseIterable, ExpressibleByArgument { case enforce, warn, audit, off }
@@ -54,7 +55,7 @@ struct PluginApply: ClientCommand {
     private func scan(with bindings: String, _ session: Session) async {
         var failure: String?
         do throws(CommandError) {
-            let report = try await SnapshotCommands.withBackup(session, timeout: global.commandTimeout) { backup in
+            let report = try await SnapshotDownload.withBackup(session, timeout: global.commandTimeout) { backup in
                 let output = try await ServerProgram.output(
                     of: ["plugin", "survey", "--", path.text, backup], input: JSONEncoder().encode(bindings))
                 return try JSONDecoder().decode([String: [String]].self, from: output)

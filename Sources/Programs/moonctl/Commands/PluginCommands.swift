@@ -1,9 +1,10 @@
 import ArgumentParser
 import FoundationEssentials
 import Moonraft
-import MoonraftAdminWire
+import MoonraftCommandKit
 import MoonraftText
 import MoonraftWire
+import SwiftProtobuf
 
 /// `plugin bound | status | reload`: the plugins of the nodes at `--endpoints`, whether from their files or from the
 /// cluster. The other commands are in PluginApply.swift, PluginSetCommands.swift and LocalPluginCommands.swift.
@@ -13,21 +14,23 @@ struct PluginCommands: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "plugin", abstract: "Plugin related commands.",
         groupedSubcommands: [
-            CommandGroup(
-                name: "Everyday",
-                subcommands: [
-                    LocalPluginCommands.New.self, LocalPluginCommands.Test.self, PluginApply.self, Status.self,
-                    PluginErrors.self, PluginSetMode.self, PluginRemove.self, PluginPull.self,
-                    PluginSetCommands.Rollback.self,
-                ]),
+            CommandGroup(name: "Everyday", subcommands: everyday),
             CommandGroup(name: "Local", subcommands: LocalPluginCommands.all),
             CommandGroup(
                 name: "Cluster",
-                subcommands: PluginSetCommands.all + [
-                    PluginRun.self, PluginVerify.self, PluginEval.self, PluginLiveScan.self,
-                ]),
+                subcommands: PluginSetCommands.all + [PluginRun.self] + allModules.flatMap(\.clusterPlugin)),
             CommandGroup(name: "Member", subcommands: [Bound.self, Reload.self]),
         ])
+
+    private static var everyday: ModuleCommands.List {
+        let first: ModuleCommands.List = [
+            LocalPluginCommands.New.self, LocalPluginCommands.Test.self, PluginApply.self, Status.self,
+        ]
+        let last: ModuleCommands.List = [
+            PluginSetMode.self, PluginRemove.self, PluginPull.self, PluginSetCommands.Rollback.self,
+        ]
+        return first + allModules.flatMap(\.everydayPlugin) + last
+    }
 
     struct Scope: ParsableArguments {
         @Flag(help: "Use all endpoints from the cluster member list.") var cluster = false
@@ -142,7 +145,7 @@ struct PluginCommands: AsyncParsableCommand {
             let channel = options.channel(to: [endpoint])
             if channel.usesTokenCommand {
                 // Only a call replaces a stored token that the cluster rejects.
-                let _: Moonraftpb_WhoAmIResponse = try await channel.call(.whoAmI, Moonraftpb_WhoAmIRequest())
+                let _: Google_Protobuf_Empty = try await channel.call(.whoAmI, Google_Protobuf_Empty())
             }
             token = try await channel.token(timeout: options.loginTimeout)
         } catch {

@@ -3,6 +3,7 @@ import FoundationEssentials
 import Moonraft
 import MoonraftAdminWire
 import MoonraftBase
+import MoonraftCommandKit
 import MoonraftGoText
 import MoonraftProgress
 import MoonraftWire
@@ -103,9 +104,9 @@ struct PluginRun: ClientCommand {
 }
 
 extension JobRunStatus: Report {
-    static var formats: Set<OutputFormat> { [.simple, .json] }
+    package static var formats: Set<OutputFormat> { [.simple, .json] }
 
-    func simple(_ output: inout Output, _ style: OutputStyle) {
+    package func simple(_ output: inout Output, _ style: OutputStyle) {
         for finding in findings {
             output.line((finding.key.isEmpty ? "" : "\(GoText.quote(finding.key)): ") + Columns.line(finding.text))
         }
@@ -113,5 +114,5 @@ extension JobRunStatus: Report {
         output.line(Columns.line(sentence))
     }
 
-    func json(_ style: OutputStyle) -> JSONOutput { json }
+    package func json(_ style: OutputStyle) -> JSONOutput { json }
 }

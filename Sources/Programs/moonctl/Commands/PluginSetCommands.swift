@@ -1,6 +1,7 @@
 import ArgumentParser
 import Moonraft
 import MoonraftBase
+import MoonraftCommandKit
 import MoonraftGoText
 import MoonraftStateMachine
 import MoonraftWire

@@ -2,6 +2,7 @@ import ArgumentParser
 import FoundationEssentials
 import Moonraft
 import MoonraftAdminWire
+import MoonraftCommandKit
 import MoonraftGoText
 import MoonraftWire
 

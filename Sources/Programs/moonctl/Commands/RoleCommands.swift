@@ -1,6 +1,7 @@
 import ArgumentParser
 import FoundationEssentials
 import Moonraft
+import MoonraftCommandKit
 import MoonraftWire
 
 /// `role add | delete | get | list | grant-permission | revoke-permission`.

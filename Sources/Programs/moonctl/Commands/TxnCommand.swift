@@ -2,6 +2,7 @@ import ArgumentParser
 import FoundationEssentials
 import Glibc
 import Moonraft
+import MoonraftCommandKit
 import MoonraftGoText
 import MoonraftText
 import MoonraftWire

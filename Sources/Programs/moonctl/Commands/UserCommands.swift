@@ -1,5 +1,6 @@
 import ArgumentParser
 import Moonraft
+import MoonraftCommandKit
 import MoonraftWire
 
 /// `user add | delete | get | list | passwd | grant-role | revoke-role`.

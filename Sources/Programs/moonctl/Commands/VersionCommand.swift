@@ -1,5 +1,6 @@
 import ArgumentParser
 import MoonraftBase
+import MoonraftCommandKit
 
 /// `version`.
 struct VersionCommand: ClientCommand {

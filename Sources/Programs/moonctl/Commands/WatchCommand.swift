@@ -1,6 +1,7 @@
 import ArgumentParser
 import FoundationEssentials
 import Moonraft
+import MoonraftCommandKit
 import MoonraftGoText
 import MoonraftWire
 

@@ -1,6 +1,7 @@
 import ArgumentParser
 import FoundationEssentials
 import Moonraft
+import MoonraftCommandKit
 import MoonraftWire
 
 /// `elect`: campaigns in an election until a signal arrives, or observes the leader.

@@ -2,6 +2,7 @@ import ArgumentParser
 import FoundationEssentials
 import Glibc
 import Moonraft
+import MoonraftCommandKit
 import MoonraftWire
 
 /// `lock`: holds a named lock until a signal arrives, or while a program runs.

@@ -3,6 +3,7 @@
 
 import ArgumentParser
 import FoundationEssentials
+import MoonraftCommandKit
 import MoonraftCryptography
 import MoonraftTLS
 

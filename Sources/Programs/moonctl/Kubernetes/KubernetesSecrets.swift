@@ -2,6 +2,7 @@
 
 import FoundationEssentials
 import Moonraft
+import MoonraftCommandKit
 import MoonraftText
 
 /// The Secrets of one namespace, from inside a pod. The Job that uses it is repeated after a failure.

@@ -1,4 +1,5 @@
 import FoundationEssentials
+import MoonraftCommandKit
 import MoonraftGoText
 import MoonraftWire
 import SwiftProtobuf
@@ -6,14 +7,14 @@ import SwiftProtobuf
 // Responses about users and roles.
 
 extension Etcdserverpb_AuthStatusResponse: Report {
-    static var formats: Set<OutputFormat> { [.simple, .json, .protobuf] }
+    package static var formats: Set<OutputFormat> { [.simple, .json, .protobuf] }
 
-    func simple(_ output: inout Output, _ style: OutputStyle) {
+    package func simple(_ output: inout Output, _ style: OutputStyle) {
         output.line("Authentication Status: \(enabled)")
         output.line("AuthRevision: \(authRevision)")
     }
 
-    func json(_ style: OutputStyle) -> JSONOutput {
+    package func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject(header: hasHeader ? header : nil)
         object.ifTrue("enabled", enabled)
         object.unlessZero("authRevision", authRevision)
@@ -55,11 +56,11 @@ struct AuthChangeReport<Response: AuthChangeResponse>: Report {
 }
 
 extension Etcdserverpb_AuthUserListResponse: Report {
-    static var formats: Set<OutputFormat> { [.simple, .json, .protobuf] }
+    package static var formats: Set<OutputFormat> { [.simple, .json, .protobuf] }
 
-    func simple(_ output: inout Output, _ style: OutputStyle) { for user in users { output.line(user) } }
+    package func simple(_ output: inout Output, _ style: OutputStyle) { for user in users { output.line(user) } }
 
-    func json(_ style: OutputStyle) -> JSONOutput {
+    package func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject(header: hasHeader ? header : nil)
         object.unlessEmpty("users", users.map { .string($0) })
         return .object(object)
@@ -88,14 +89,14 @@ struct UserReport: Report {
 }
 
 extension Etcdserverpb_AuthRoleListResponse: Report {
-    func simple(_ output: inout Output, _ style: OutputStyle) { for role in roles { output.line(role) } }
+    package func simple(_ output: inout Output, _ style: OutputStyle) { for role in roles { output.line(role) } }
 
-    func fields(_ output: inout Output) {
+    package func fields(_ output: inout Output) {
         output.fields(header)
         output.line("\"Roles\" :" + roles.map { " " + GoText.quote($0) }.joined())
     }
 
-    func json(_ style: OutputStyle) -> JSONOutput {
+    package func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject(header: hasHeader ? header : nil)
         object.unlessEmpty("roles", roles.map { .string($0) })
         return .object(object)

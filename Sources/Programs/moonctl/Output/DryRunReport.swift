@@ -1,4 +1,5 @@
 import MoonraftAdminWire
+import MoonraftCommandKit
 import MoonraftGoText
 import MoonraftText
 
@@ -6,9 +7,9 @@ extension Moonraftpb_DryRunResponse: Report {
     /// The characters of a value that the simple format shows.
     private static let valueColumns = 200
 
-    static var formats: Set<OutputFormat> { [.simple, .json, .protobuf] }
+    package static var formats: Set<OutputFormat> { [.simple, .json, .protobuf] }
 
-    func simple(_ output: inout Output, _ style: OutputStyle) {
+    package func simple(_ output: inout Output, _ style: OutputStyle) {
         let palette = Palette.output
         if code != 0 {
             output.line(palette.paint("Would be rejected: ", .red) + Columns.line(message))
@@ -46,7 +47,7 @@ extension Moonraftpb_DryRunResponse: Report {
         return words.joined(separator: " ")
     }
 
-    func json(_ style: OutputStyle) -> JSONOutput {
+    package func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject(header: hasHeader ? header : nil)
         object.set("code", .integer(Int64(code)))
         object.unlessEmpty("message", message)

@@ -1,5 +1,6 @@
 import Moonraft
 import MoonraftBase
+import MoonraftCommandKit
 import MoonraftGoText
 import MoonraftProgress
 import MoonraftWire
@@ -181,11 +182,11 @@ struct EndpointHashReport: Report {
 // Responses about alarms.
 
 extension Etcdserverpb_AlarmResponse: Report {
-    func simple(_ output: inout Output, _ style: OutputStyle) {
+    package func simple(_ output: inout Output, _ style: OutputStyle) {
         for alarm in alarms { output.line(alarm.text) }
     }
 
-    func fields(_ output: inout Output) {
+    package func fields(_ output: inout Output) {
         output.fields(header)
         for alarm in alarms {
             output.line("\"MemberID\" : \(alarm.memberID)")
@@ -194,7 +195,7 @@ extension Etcdserverpb_AlarmResponse: Report {
         }
     }
 
-    func json(_ style: OutputStyle) -> JSONOutput {
+    package func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject(header: hasHeader ? header : nil)
         object.unlessEmpty(
             "alarms",

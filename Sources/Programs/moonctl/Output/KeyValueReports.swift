@@ -1,18 +1,19 @@
 import FoundationEssentials
+import MoonraftCommandKit
 import MoonraftGoText
 import MoonraftWire
 
 // Responses of the KV service.
 
 extension Etcdserverpb_RangeResponse: Report {
-    func simple(_ output: inout Output, _ style: OutputStyle) {
+    package func simple(_ output: inout Output, _ style: OutputStyle) {
         for kv in kvs {
             kv.simple(&output, style)
             output.flushIfFull()
         }
     }
 
-    func fields(_ output: inout Output) {
+    package func fields(_ output: inout Output) {
         output.fields(header)
         for kv in kvs {
             kv.fields(&output, prefix: "")
@@ -22,7 +23,7 @@ extension Etcdserverpb_RangeResponse: Report {
         output.line("\"Count\" : \(count)")
     }
 
-    func json(_ style: OutputStyle) -> JSONOutput {
+    package func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject(header: hasHeader ? header : nil)
         object.set("kvs", .list(AnySequence(kvs.lazy.map(\.json))), isDefault: kvs.isEmpty)
         object.ifTrue("more", more)
@@ -32,17 +33,17 @@ extension Etcdserverpb_RangeResponse: Report {
 }
 
 extension Etcdserverpb_PutResponse: Report {
-    func simple(_ output: inout Output, _ style: OutputStyle) {
+    package func simple(_ output: inout Output, _ style: OutputStyle) {
         output.line("OK")
         if hasPrevKv { prevKv.simple(&output, style) }
     }
 
-    func fields(_ output: inout Output) {
+    package func fields(_ output: inout Output) {
         output.fields(header)
         if hasPrevKv { prevKv.fields(&output, prefix: "Prev") }
     }
 
-    func json(_ style: OutputStyle) -> JSONOutput {
+    package func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject(header: hasHeader ? header : nil)
         if hasPrevKv { object.set("prev_kv", prevKv.json) }
         return .object(object)
@@ -50,14 +51,14 @@ extension Etcdserverpb_PutResponse: Report {
 }
 
 extension Moonraftpb_CallResponse: Report {
-    func simple(_ output: inout Output, _ style: OutputStyle) { output.line(result) }
+    package func simple(_ output: inout Output, _ style: OutputStyle) { output.line(result) }
 
-    func fields(_ output: inout Output) {
+    package func fields(_ output: inout Output) {
         output.fields(header)
         output.line("\"Result\" : \(result)")
     }
 
-    func json(_ style: OutputStyle) -> JSONOutput {
+    package func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject(header: hasHeader ? header : nil)
         object.set("result", .string(result))
         return .object(object)
@@ -65,18 +66,18 @@ extension Moonraftpb_CallResponse: Report {
 }
 
 extension Etcdserverpb_DeleteRangeResponse: Report {
-    func simple(_ output: inout Output, _ style: OutputStyle) {
+    package func simple(_ output: inout Output, _ style: OutputStyle) {
         output.line("\(deleted)")
         for kv in prevKvs { kv.simple(&output, style) }
     }
 
-    func fields(_ output: inout Output) {
+    package func fields(_ output: inout Output) {
         output.fields(header)
         output.line("\"Deleted\" : \(deleted)")
         for kv in prevKvs { kv.fields(&output, prefix: "Prev") }
     }
 
-    func json(_ style: OutputStyle) -> JSONOutput {
+    package func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject(header: hasHeader ? header : nil)
         object.unlessZero("deleted", deleted)
         object.unlessEmpty("prev_kvs", prevKvs.map(\.json))
@@ -85,7 +86,7 @@ extension Etcdserverpb_DeleteRangeResponse: Report {
 }
 
 extension Etcdserverpb_TxnResponse: Report {
-    func simple(_ output: inout Output, _ style: OutputStyle) {
+    package func simple(_ output: inout Output, _ style: OutputStyle) {
         output.line(succeeded ? "SUCCESS" : "FAILURE")
         for response in responses {
             output.line("")
@@ -93,13 +94,13 @@ extension Etcdserverpb_TxnResponse: Report {
         }
     }
 
-    func fields(_ output: inout Output) {
+    package func fields(_ output: inout Output) {
         output.fields(header)
         output.line("\"Succeeded\" : \(succeeded)")
         for response in responses { response.report?.fields(&output) }
     }
 
-    func json(_ style: OutputStyle) -> JSONOutput {
+    package func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject(header: hasHeader ? header : nil)
         object.ifTrue("succeeded", succeeded)
         object.unlessEmpty("responses", responses.map { $0.json(style) })
@@ -135,7 +136,7 @@ extension Etcdserverpb_ResponseOp {
 }
 
 extension Etcdserverpb_WatchResponse: Report {
-    func simple(_ output: inout Output, _ style: OutputStyle) {
+    package func simple(_ output: inout Output, _ style: OutputStyle) {
         for event in events {
             output.line(event.type.text)
             if event.hasPrevKv { event.prevKv.simple(&output, style) }
@@ -143,7 +144,7 @@ extension Etcdserverpb_WatchResponse: Report {
         }
     }
 
-    func fields(_ output: inout Output) {
+    package func fields(_ output: inout Output) {
         output.fields(header)
         for event in events {
             output.line("\"Type\" : \(event.type.text)")
@@ -153,7 +154,7 @@ extension Etcdserverpb_WatchResponse: Report {
     }
 
     /// The members of the Go client's own type. Unlike other types, it also shows empty members.
-    func json(_ style: OutputStyle) -> JSONOutput {
+    package func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject()
         object.set("Header", header.json)
         object.set("Events", .array(events.map(\.json)))
@@ -163,7 +164,7 @@ extension Etcdserverpb_WatchResponse: Report {
         return .object(object)
     }
 
-    func protobuf() throws -> [UInt8] {
+    package func protobuf() throws -> [UInt8] {
         var shown = self
         shown.watchID = 0
         shown.cancelReason = ""

@@ -1,3 +1,4 @@
+import MoonraftCommandKit
 import MoonraftGoText
 import MoonraftWire
 import SwiftProtobuf
@@ -6,17 +7,17 @@ import SwiftProtobuf
 // Their protobuf output is the server's message.
 
 extension Etcdserverpb_LeaseGrantResponse: Report {
-    func simple(_ output: inout Output, _ style: OutputStyle) {
+    package func simple(_ output: inout Output, _ style: OutputStyle) {
         output.line("lease \(GoText.leaseID(id)) granted with TTL(\(ttl)s)")
     }
 
-    func fields(_ output: inout Output) {
+    package func fields(_ output: inout Output) {
         output.fields(header)
         output.line("\"ID\" : \(id)")
         output.line("\"TTL\" : \(ttl)")
     }
 
-    func json(_ style: OutputStyle) -> JSONOutput {
+    package func json(_ style: OutputStyle) -> JSONOutput {
         var object = header.members
         object.set("ID", .lease(id))
         object.set("TTL", .integer(ttl))
@@ -44,17 +45,17 @@ struct LeaseRevokeReport: Report {
 }
 
 extension Etcdserverpb_LeaseKeepAliveResponse: Report {
-    func simple(_ output: inout Output, _ style: OutputStyle) {
+    package func simple(_ output: inout Output, _ style: OutputStyle) {
         output.line("lease \(GoText.leaseID(id)) keepalived with TTL(\(ttl))")
     }
 
-    func fields(_ output: inout Output) {
+    package func fields(_ output: inout Output) {
         output.fields(header)
         output.line("\"ID\" : \(id)")
         output.line("\"TTL\" : \(ttl)")
     }
 
-    func json(_ style: OutputStyle) -> JSONOutput {
+    package func json(_ style: OutputStyle) -> JSONOutput {
         var object = header.members
         object.set("ID", .lease(id))
         object.set("TTL", .integer(ttl))
@@ -103,17 +104,17 @@ struct LeaseTimeReport: Report {
 }
 
 extension Etcdserverpb_LeaseLeasesResponse: Report {
-    func simple(_ output: inout Output, _ style: OutputStyle) {
+    package func simple(_ output: inout Output, _ style: OutputStyle) {
         output.line("found \(leases.count) leases")
         for lease in leases { output.line(GoText.leaseID(lease.id)) }
     }
 
-    func fields(_ output: inout Output) {
+    package func fields(_ output: inout Output) {
         output.fields(header)
         for lease in leases { output.line("\"ID\" : \(lease.id)") }
     }
 
-    func json(_ style: OutputStyle) -> JSONOutput {
+    package func json(_ style: OutputStyle) -> JSONOutput {
         var object = header.members
         object.set(
             "leases",

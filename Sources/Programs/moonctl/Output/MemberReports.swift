@@ -1,4 +1,5 @@
 import MoonraftBase
+import MoonraftCommandKit
 import MoonraftGoText
 import MoonraftWire
 import SwiftProtobuf
@@ -96,9 +97,9 @@ struct MoveLeaderReport: Report {
 }
 
 extension Etcdserverpb_MemberListResponse: Report {
-    static var formats: Set<OutputFormat> { [.simple, .fields, .json, .protobuf, .table] }
+    package static var formats: Set<OutputFormat> { [.simple, .fields, .json, .protobuf, .table] }
 
-    func fields(_ output: inout Output) {
+    package func fields(_ output: inout Output) {
         output.fields(header)
         for member in members {
             output.line("\"ID\" : \(member.id)")
@@ -110,7 +111,7 @@ extension Etcdserverpb_MemberListResponse: Report {
         }
     }
 
-    func json(_ style: OutputStyle) -> JSONOutput {
+    package func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject()
         if style.isHex {
             var head = JSONObject()
@@ -125,7 +126,7 @@ extension Etcdserverpb_MemberListResponse: Report {
         return .object(object)
     }
 
-    func table() -> Table {
+    package func table() -> Table {
         var table = Table(
             headings: ["ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"])
         table.rows = members.map { member in

@@ -1,4 +1,5 @@
 import MoonraftAdminWire
+import MoonraftCommandKit
 import MoonraftGoText
 import MoonraftText
 
@@ -78,17 +79,6 @@ struct ShadowComparison: Decodable, Sendable {
             "recent": .array(recent.map(JSONOutput.init(texts:))),
         ])
     }
-}
-
-extension JSONOutput {
-    /// An object with its fields in the order of their names.
-    init(sorted fields: [String: JSONOutput]) {
-        var object = JSONObject()
-        for (name, value) in fields.sorted(by: { $0.key < $1.key }) { object.set(name, value) }
-        self = .object(object)
-    }
-
-    init(texts: [String: String]) { self.init(sorted: texts.mapValues { .string($0) }) }
 }
 
 extension JobRunStatus {

@@ -1,4 +1,5 @@
 import MoonraftAdminWire
+import MoonraftCommandKit
 import MoonraftGoText
 import MoonraftText
 

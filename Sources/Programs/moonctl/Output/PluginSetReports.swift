@@ -1,5 +1,6 @@
 import FoundationEssentials
 import MoonraftBase
+import MoonraftCommandKit
 import MoonraftWire
 
 extension Moonraftpb_PluginPackage {
@@ -9,10 +10,10 @@ extension Moonraftpb_PluginPackage {
 
 /// The sets of plugins that the cluster has.
 extension Moonraftpb_PluginListResponse: Report {
-    static var formats: Set<OutputFormat> { [.simple, .json, .table, .protobuf] }
+    package static var formats: Set<OutputFormat> { [.simple, .json, .table, .protobuf] }
 
     /// A paragraph for each set, oldest first. No line is wider than a terminal.
-    func simple(_ output: inout Output, _ style: OutputStyle) {
+    package func simple(_ output: inout Output, _ style: OutputStyle) {
         var paragraphs = sets.map { set in
             let author = set.author.isEmpty ? "" : " by \(set.author)"
             let head = "Set \(set.number) (\(state(of: set.number))), pushed \(Self.time(set.created))\(author)"
@@ -29,7 +30,7 @@ extension Moonraftpb_PluginListResponse: Report {
     }
 
     /// A row for each set. With its borders and a number of four digits, it is as wide as a terminal.
-    func table() -> Table {
+    package func table() -> Table {
         Table(
             headings: ["set", "state", "pushed", "by", "message"],
             rows: sets.map { set in
@@ -64,7 +65,7 @@ extension Moonraftpb_PluginListResponse: Report {
         Date(timeIntervalSince1970: Double(seconds)).formatted(.iso8601)
     }
 
-    func json(_ style: OutputStyle) -> JSONOutput {
+    package func json(_ style: OutputStyle) -> JSONOutput {
         var object = JSONObject()
         object.set("header", header.json)
         object.set(

@@ -73,7 +73,7 @@ import Testing
         let repeated: [Moonraft.Method] = [
             .range, .leaseTimeToLive, .leaseLeases, .memberList, .alarm, .status, .hashKV, .authStatus, .userGet,
             .userList,
-            .roleGet, .roleList, .importData, .pluginPutPiece, .pluginList, .pluginGetPiece,
+            .roleGet, .roleList, .pluginPutPiece, .pluginList, .pluginGetPiece,
         ]
         let once: [Moonraft.Method] = [
             .put, .deleteRange, .txn, .compact, .leaseGrant, .leaseRevoke, .memberAdd, .memberRemove, .memberUpdate,

@@ -44,7 +44,7 @@ import Testing
         machine.apply(Command.leaseGrant(id: 7, ttlSeconds: 60, caller: machine.root))
         for number in 0..<keys { #expect(put(by: "ann", "ann/\(number)", lease: 7) == nil) }
         #expect(machine.state.mayUse(lease: 7, by: "ann") && !machine.state.mayUse(lease: 7, by: "bob"))
-        machine.delete(Delete("ann/", "ann0"), as: machine.root)
+        #expect(machine.delete(Delete("ann/", "ann0"), as: machine.root).error == nil)
         #expect(machine.keys(ofLease: 7).count == keys && !machine.state.mayUse(lease: 7, by: "ann"))
         #expect(try !machine.restarted().state.mayUse(lease: 7, by: "ann"))
     }

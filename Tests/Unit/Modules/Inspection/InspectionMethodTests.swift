@@ -1,7 +1,7 @@
 // Who may call the methods of the module, and when a member serves them.
 
 import Foundation
-import MoonraftAdminWire
+import MoonraftInspectionMessages
 import MoonraftWire
 import Testing
 

@@ -1,4 +1,4 @@
-import MoonraftAdminWire
+import MoonraftMigrationMessages
 import Testing
 
 @testable import MoonraftMigration

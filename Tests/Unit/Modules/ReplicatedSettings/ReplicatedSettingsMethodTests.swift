@@ -1,6 +1,6 @@
 // Who may call the methods of the module, and when a member serves them.
 
-import MoonraftAdminWire
+import MoonraftReplicatedSettingsMessages
 import Testing
 
 @testable import MoonraftAPI

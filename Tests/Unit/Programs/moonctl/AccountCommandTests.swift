@@ -3,6 +3,8 @@
 import MoonraftRPC
 import Testing
 
+@testable import MoonraftCommandFixture
+
 @Suite struct AccountCommandTests {
     private let console: Console
     private var server: ScriptedServer { console.server }

@@ -4,21 +4,11 @@ import Moonraft
 import MoonraftWire
 import Testing
 
+@testable import MoonraftCommandFixture
+@testable import MoonraftCommandKit
 @testable import moonctl
 
 @Suite struct ArgumentRuleTests {
-    /// Nothing listens at the endpoint, so a command that passes its checks fails in another way.
-    private func failure(_ line: String) async -> CommandError? {
-        do {
-            let flags = "--endpoints unix:/absent --command-timeout 1ms --dial-timeout 1ms "
-            var command = try parse(flags + line) as? any ClientCommand
-            try await command?.run()
-            return nil
-        } catch {
-            return error as? CommandError
-        }
-    }
-
     @Test(arguments: [
         "get", "get a --keys-only --count-only -w fields", "get a --count-only", "get a --print-value-only -w json",
         "get a b --from-key", "put", "put a b --ignore-value", "del", "del a b c", "compaction", "compaction 1 2",
@@ -40,8 +30,7 @@ import Testing
         "role revoke-permission r a b c",
         "plugin push", "plugin activate 1 2", "plugin activate x", "plugin rollback 1", "plugin deactivate 1",
         "plugin list 1", "plugin push p --shadow --replace", "plugin push --shadow --bindings f", "plugin promote",
-        "plugin diff 1 2 3", "plugin bound a", "top a --once", "lock", "elect", "elect e", "elect e a b", "migrate",
-        "migrate --dry-run --from unix:/absent --rate -1", "migrate --dry-run --from unix:/absent --rate 1048577",
+        "plugin diff 1 2 3", "plugin bound a", "lock", "elect", "elect e", "elect e a b",
         "get a -w json -o json", "get a --auth-jwt-token t --user u:p", "get a --auth-jwt-token t --password p",
         "get a --cert c", "get a --key k", "get a --cacert ''", "get a --cacert /absent",
     ])
@@ -55,7 +44,7 @@ import Testing
         "auth status -w fields", "user list -w fields", "user get a -w fields", "member add a -w fields",
         "member remove 1 -w table", "move-leader 1 -w fields", "endpoint status -w protobuf",
         "endpoint health -w protobuf",
-        "endpoint hashkv -w protobuf", "plugin list -w fields", "top --once -w fields",
+        "endpoint hashkv -w protobuf", "plugin list -w fields",
     ])
     func unsupportedValues(line: String) async {
         #expect(await failure(line)?.code.rawValue == 4)
@@ -103,15 +92,13 @@ import Testing
     }
 
     @Test func theCommandsThatDestroyOrStopAreKnown() {
-        let dangerous = allCommands().filter { ($0.type as? any ClientCommand.Type)?.isDangerous == true }
         #expect(
-            dangerous.map(\.path).sorted() == [
-                "alarm disarm", "auth apply", "auth disable", "auth enable", "compaction", "config apply",
-                "config rollback", "defrag", "del", "end", "import", "lease revoke", "member add",
-                "member promote", "member remove", "member replace", "member update", "migrate", "move-leader",
-                "plugin activate", "plugin apply", "plugin deactivate", "plugin mode", "plugin reload", "plugin remove",
-                "plugin rollback", "plugin run", "role delete",
-                "role revoke-permission", "sink replay", "undo", "user delete", "user passwd", "user revoke-role",
+            dangerousCommands(of: "moonctl") == [
+                "alarm disarm", "auth apply", "auth disable", "auth enable", "compaction", "defrag", "del", "import",
+                "lease revoke", "member add", "member promote", "member remove", "member replace", "member update",
+                "move-leader", "plugin activate", "plugin apply", "plugin deactivate", "plugin mode", "plugin reload",
+                "plugin remove", "plugin rollback", "plugin run", "role delete", "role revoke-permission",
+                "user delete", "user passwd", "user revoke-role",
             ])
     }
 

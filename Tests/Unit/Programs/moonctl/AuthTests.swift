@@ -2,6 +2,8 @@ import FoundationEssentials
 import MoonraftWire
 import Testing
 
+@testable import MoonraftCommandFixture
+@testable import MoonraftCommandKit
 @testable import moonctl
 
 // Arguments that describe users and permissions, and texts about roles. The end-to-end tests compare them with

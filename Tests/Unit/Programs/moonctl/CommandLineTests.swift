@@ -3,6 +3,8 @@ import MoonraftGoText
 import MoonraftWire
 import Testing
 
+@testable import MoonraftCommandFixture
+@testable import MoonraftCommandKit
 @testable import moonctl
 
 // A command line means the same as for etcdctl: flags are accepted in any position, and requests contain what the

@@ -2,6 +2,8 @@
 
 import Testing
 
+@testable import MoonraftCommandFixture
+
 @Suite struct ContextCommandTests {
     private let console: Console
     private var server: ScriptedServer { console.server }

@@ -1,6 +1,8 @@
 import MoonraftTOML
 import Testing
 
+@testable import MoonraftCommandFixture
+@testable import MoonraftCommandKit
 @testable import moonctl
 
 // Contexts fill in what the command line and the environment leave open.

@@ -1,6 +1,8 @@
 import MoonraftText
 import Testing
 
+@testable import MoonraftCommandFixture
+@testable import MoonraftCommandKit
 @testable import moonctl
 
 // Help that helps: examples that work, suggestions for mistyped words, colours only where they are wanted.

@@ -3,6 +3,8 @@
 import MoonraftBase
 import Testing
 
+@testable import MoonraftCommandFixture
+
 @Suite struct KeyCommandTests {
     private let console: Console
     private var server: ScriptedServer { console.server }

@@ -3,6 +3,7 @@ import MoonraftGoText
 import MoonraftWire
 import Testing
 
+@testable import MoonraftCommandKit
 @testable import moonctl
 
 // Replacing a member continues from any state of the membership, and never changes another member. Each case is a

@@ -4,6 +4,8 @@ import FoundationEssentials
 import MoonraftWire
 import Testing
 
+@testable import MoonraftCommandFixture
+
 @Suite struct PluginCommandTests {
     private let console: Console
     private var server: ScriptedServer { console.server }

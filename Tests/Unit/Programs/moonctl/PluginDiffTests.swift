@@ -2,11 +2,12 @@
 
 import Testing
 
+@testable import MoonraftCommandKit
 @testable import moonctl
 
 @Suite struct PluginDiffTests {
     private func hunks(_ old: String, _ new: String) -> [String] {
-        PluginSetFiles.hunks(old.split(separator: " "), new.split(separator: " "))
+        LineDiff.hunks(old.split(separator: " "), new.split(separator: " "))
     }
 
     @Test func aChangeHasThreeLinesAroundIt() {

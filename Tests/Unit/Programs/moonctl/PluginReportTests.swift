@@ -4,6 +4,7 @@ import FoundationEssentials
 import MoonraftWire
 import Testing
 
+@testable import MoonraftCommandKit
 @testable import moonctl
 
 @Suite struct PluginReportTests {

@@ -2,6 +2,7 @@ import FoundationEssentials
 import MoonraftWire
 import Testing
 
+@testable import MoonraftCommandKit
 @testable import moonctl
 
 // `--output` shows texts as texts and ids as commands take them. `--write-out` stays as it is in etcdctl.

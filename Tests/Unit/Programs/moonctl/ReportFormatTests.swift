@@ -4,6 +4,7 @@ import MoonraftWire
 import SwiftProtobuf
 import Testing
 
+@testable import MoonraftCommandKit
 @testable import moonctl
 
 @Suite struct ReportFormatTests {

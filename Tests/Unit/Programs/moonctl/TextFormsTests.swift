@@ -1,6 +1,7 @@
 import MoonraftGoText
 import Testing
 
+@testable import MoonraftCommandKit
 @testable import moonctl
 
 // Output has the same form as etcdctl's. Expected values were taken from etcdctl 3.5.1 and from Go's fmt, strconv
@@ -101,5 +102,10 @@ struct TextFormsTests {
         let words = (1...20).map { "word\($0)" }.joined(separator: " ")
         #expect(Table.fold(words).joined(separator: " ") == words)
         #expect(Table.fold(words).allSatisfy { $0.count <= 30 })
+    }
+
+    @Test func theProgressOfADefragmentationReadsOneGauge() {
+        let page = Array("# HELP a x\nab 1\na 25\nc NaN\n".utf8)
+        #expect(["a", "c", "d"].map { DefragProgress.gauge($0, in: page) } == [25, nil, nil])
     }
 }

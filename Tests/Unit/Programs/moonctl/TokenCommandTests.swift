@@ -3,6 +3,7 @@ import Glibc
 import MoonraftText
 import Testing
 
+@testable import MoonraftCommandKit
 @testable import moonctl
 
 @Suite final class TokenCommandTests {

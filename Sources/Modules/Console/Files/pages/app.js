@@ -111,7 +111,8 @@ function problems() {
     if (alarm.alarm === "NOSPACE") add("bad", `The database of ${who} is full. Writes that add data are rejected: see Usage, compact, then disarm the alarm.`);
     else add("bad", `The data of ${who} differs from the others'. All writes are rejected: replace the member, then disarm the alarm.`);
   }
-  const { failing, late, age_seconds: age } = cluster.figures.backups ?? {};
+  const added = cluster.figures.figures ?? {};
+  const [failing, late, age] = [Number(added.backup_failing), Number(added.backup_late), added.backup_age_seconds];
   if (failing || late) {
     const newest = age === undefined ? "Nothing can be restored." : `The newest restorable point is ${seconds(age)} old.`;
     add("bad", `${failing ? `The backups of ${cluster.name(cluster.own)} fail; its log says why.` : "The backups are late."} ${newest}`);

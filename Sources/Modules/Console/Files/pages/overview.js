@@ -114,12 +114,12 @@ function showFigures(states) {
     !sum("watchers") ? "nobody watches" : slow === 0 ? "all up to date" : `${count(slow)} behind by ${plural(sum("waiting_revisions"), "revision")}`,
   );
   figures.connections.set(count(sum("connections")), `term ${count(header.raft_term)}, log index ${count(now.commit_index)}`);
-  showDatabase(now, states.flatMap((state) => state.backups ?? []));
+  showDatabase(now, states.map((state) => state.figures ?? {}).filter((added) => "backup_failing" in added));
   if (sum("milliseconds")) showCalls(states);
 }
 
 function describeBackups(backups) {
-  const [age, start, proof] = ["age_seconds", "window_start_age_seconds", "proof_age_seconds"]
+  const [age, start, proof] = ["backup_age_seconds", "backup_window_start_age_seconds", "backup_proof_age_seconds"]
     .map((field) => Math.min(...backups.map((each) => Number(each[field] ?? Infinity))));
   if (age === Infinity) return "no backup yet";
   const newest = `backed up ${seconds(age)} ago`;

@@ -1,0 +1,3 @@
+import MoonraftCommandKit
+
+package let signOnCommands = ModuleCommands(auth: [CanICommand.self, WhoAmICommand.self])
