@@ -31,7 +31,9 @@ IMPORTED_ONLY_BY = {
 SERVER, MOONCTL = "MoonraftServer", "moonctl"
 # Package.swift gives the server code and the commands of each module one of these targets and its dependencies.
 KITS = {"": "MoonraftModuleKit", "Commands": "MoonraftCommandKit"}
-# It gives these to the messages of each module.
+# A module gets abilities from the kit in place of these.
+HIDDEN_FROM_MODULES = {"MoonraftNode", "MoonraftReplica"}
+# Package.swift gives these to the messages of each module.
 FOR_MESSAGES = {"MoonraftAdminWire", "MoonraftWire"}
 # Besides these, moonctl does not link the server code of any module.
 ONLY_FOR_SERVER = {"MoonraftAPI", "MoonraftMember", "MoonraftNode"}
@@ -82,6 +84,8 @@ def check_imports(targets):
         imports = set(IMPORT.findall(target.source)) & targets.keys()
         for missing in sorted(imports - target.dependencies):
             yield "%s imports %s, but Package.swift does not list it" % (name, missing)
+        for hidden in sorted(imports & HIDDEN_FROM_MODULES) if target.module else ():
+            yield "%s imports %s; a module uses the abilities of ModuleKit instead" % (name, hidden)
         kit = KITS.get(target.part) if target.module else None
         given = targets[kit].dependencies if kit in targets else FOR_MESSAGES if target.part == "Messages" else set()
         for unused in sorted(target.dependencies - imports - given):

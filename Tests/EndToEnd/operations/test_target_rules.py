@@ -52,6 +52,14 @@ def test_only_its_own_tests_import_a_module(tested_module):
     assert faults(Console=console, MoonraftServer=target("Programs", "Console"), Tests=target(None, "MoonraftServer")) == []
 
 
+@pytest.mark.parametrize("hidden", ["MoonraftNode", "MoonraftReplica"])
+def test_a_module_does_not_import_the_node(hidden):
+    module = target("Modules", hidden)._replace(module="Console")
+    assert faults(**{hidden: target("Core")}, Kit=target("Server", hidden)) == []
+    assert faults(**{hidden: target("Core")}, Console=module) == [
+        "Console imports %s; a module uses the abilities of ModuleKit instead" % hidden]
+
+
 def test_neither_program_links_the_code_of_the_other():
     doctor = target("Modules")._replace(module="Doctor")
     commands = doctor._replace(part="Commands")

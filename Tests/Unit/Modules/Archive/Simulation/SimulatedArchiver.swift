@@ -1,5 +1,6 @@
 import MoonraftBase
 import MoonraftNode
+import MoonraftStateMachine
 import Synchronization
 
 @testable import MoonraftArchive
