@@ -5,7 +5,7 @@
 
 import PackageDescription
 
-/// What the interface of modules imports. Each module may import these targets too.
+/// What the interface of modules imports. Each module may import these targets too, except for Node and Replica.
 let kitDependencies: [Target.Dependency] = [
     "API", "AdminWire", "Base", "Formats", "MVCC", "Metrics", "Node", "Peering", "PluginHost", "PluginRuntime",
     "RPC", "RaftCore", "Replica", "Settings", "StateMachine", "Storage", "TLS", "Threads", "Wire", argumentParser,

@@ -186,10 +186,11 @@ function hook.skip(name) end
 ---@param name "authz"|"admit_validate"
 function hook.pure(name) end
 
----Lets `authz` judge the keys of a lease as a few ranges that cover them, which takes the same time for any number of keys. If the hook rejects these, it runs again with the keys themselves, so it should neither log nor count its rejections.
+---Makes `authz` as fast for a large lease as for a small one. List every prefix that it passes to `op:within` or `op:touches`. In place of the keys of a lease, it then gets the ranges between these prefixes that have any.
 ---
 ---May be called in init.
-function hook.lease_ranges() end
+---@param prefixes string[]
+function hook.lease_prefixes(prefixes) end
 
 ---`authn` also gets the SPIFFE id of a verified client certificate, if the call has no token. The identity expires with the certificate, and an id that no plugin recognizes is ignored.
 ---
@@ -253,7 +254,7 @@ json = {}
 ---@return string
 function json.encode(value, options) end
 
----The value; or nil, why the text cannot be read, and `limit` if it may be JSON nevertheless. Integers outside the signed 64-bit range are rounded to floats.
+---The value; or nil, why the text cannot be read, and `limit` if it may be JSON nevertheless. Integers outside the signed 64-bit range become floats, but `encode` keeps their digits, and the text of each float that is still in its place.
 ---@param text string
 ---@return any
 ---@return string?

@@ -173,7 +173,7 @@ package protocol RecentPast {
     var latest: MetricSnapshot { get }
     /// Of the last sample, in seconds since 1970.
     var time: Int64 { get }
-    /// Oldest first. A module adds its own with `EventBus.report`.
+    /// Oldest first. A module adds its own with `MemberEvents.mark`.
     var marks: [Moonraftpb_Mark] { get }
     /// The shortest window that has at least this length, or else the longest one.
     func window(_ length: Duration) -> MetricWindow

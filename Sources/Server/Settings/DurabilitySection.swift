@@ -2,7 +2,7 @@ import MoonraftTOML
 
 /// A section whose settings decide about copies of the data. A wrong value can lose them, so it has a say in more decisions.
 package protocol DurabilitySection: SettingsSection {
-    /// Whether the log must keep applied entries until `Node.noteConsumed` releases them. Called within a turn.
+    /// Whether the log must keep applied entries until `MemberLog.release` releases them. Called within a turn.
     func retainsEntries(_ configuration: NodeConfiguration) -> Bool
 
     /// Throws if replicated values cannot be used. Called within a turn, so it must do no I/O.

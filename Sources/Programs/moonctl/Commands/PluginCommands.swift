@@ -145,7 +145,11 @@ struct PluginCommands: AsyncParsableCommand {
             let channel = options.channel(to: [endpoint])
             if channel.usesTokenCommand {
                 // Only a call replaces a stored token that the cluster rejects.
-                let _: Google_Protobuf_Empty = try await channel.call(.whoAmI, Google_Protobuf_Empty())
+                do throws(CallError) {
+                    let _: Google_Protobuf_Empty = try await channel.call(.whoAmI, Google_Protobuf_Empty())
+                } catch {
+                    if error.code != .unimplemented { throw error }
+                }
             }
             token = try await channel.token(timeout: options.loginTimeout)
         } catch {
