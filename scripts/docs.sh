@@ -4,6 +4,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 scripts/install-deps.sh
+python3 scripts/metric_names.py
 scripts/build-debug.sh --build-tests
 UPDATE_REFERENCE=1 scripts/test-unit.sh 'committed.*(IsTheGeneratedOne|AreTheGeneratedOnes)'
 programs="${SWIFT_BUILD_SCRATCH_PATH:-.build-debug}/debug"

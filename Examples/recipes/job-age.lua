@@ -4,10 +4,10 @@
 -- detect that no worker takes jobs.
 --
 -- Use: moonctl plugin apply job-age.lua
--- Limits: a member that has just joined does not know the age of the existing keys, so the alert should use the maximum
--- over all members.
+-- Limits: a member that has just joined does not know the age of the existing keys, so every member shows the metric, and
+-- the alert should use the maximum.
 
-declare { metrics = { oldest_job_seconds = { type = "gauge", help = "Age of the oldest key below /jobs/." } } }
+declare { metrics = { oldest_job_seconds = { type = "gauge", every_member = true, help = "Age of the oldest key below /jobs/." } } }
 
 return { metrics_collect = function()
   local oldest = kv.first({ prefix = "/jobs/" }, "create_revision")

@@ -19,6 +19,8 @@ groups:
         expr: >
           histogram_quantile(0.99, sum by (job, type, le)
           (rate(etcd_server_request_duration_seconds_bucket{type=~"Put|Range|DeleteRange|Txn"}[5m]))) >= 0
+          or histogram_quantile(0.99, sum by (job, type)
+          (rate(etcd_server_request_duration_seconds{type=~"Put|Range|DeleteRange|Txn"}[5m]))) >= 0
 
       # 1 while a majority of the members has a leader, else 0.
       - record: job:moonraft_has_quorum:bool

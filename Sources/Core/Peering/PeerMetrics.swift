@@ -18,13 +18,7 @@ package enum PeerMetrics {
             out.write(metric, peers) { ([(label, $0.id.description)], Double(value($0))) }
         }
         func histograms(_ metric: Metric, _ label: String, _ durations: (PeerCounters) -> DurationHistogram) {
-            out.family(metric)
-            for peer in peers {
-                let (counts, sum) = durations(peer).snapshot
-                out.histogram(
-                    metric.name, labels: [(label, peer.id.description)], bounds: durations(peer).buckets.upperBounds,
-                    counts: counts, sum: sum)
-            }
+            out.write(metric, histograms: peers.map { ([(label, $0.id.description)], durations($0).snapshot) })
         }
         links(.gauge("etcd_network_known_peers", "The current number of known peers.")) { _ in 1 }
         links(.activePeers) { $0[.isActive] }

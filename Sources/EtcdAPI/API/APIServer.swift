@@ -43,7 +43,7 @@ package final class APIServer: Sendable {
         (sources + extensions).forEach(collector.register)
         let routes = extensions.flatMap(\.routes)
         let pages = extensions.flatMap(\.pages)
-        collector.methods.withLock { $0 = MethodSeries(Method.builtIn + routes.map(\.method)) }
+        collector.methods.withLock { $0 = Method.builtIn + routes.map(\.method) }
         group = MultiThreadedEventLoopGroup(numberOfThreads: loopCount)
         let problem = NIOLockedValueBox<(any Error)?>(nil)
         let built = NIOLockedValueBox<[NIOLoopBound<APILoop>]>([])

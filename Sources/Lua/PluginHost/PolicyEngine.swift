@@ -363,8 +363,8 @@ package final class PolicyEngine: Sendable {
     /// A scrape gets the earlier values of the `metrics_collect` hooks if the plugin thread takes longer than this.
     private static let collectTimeout: Duration = .milliseconds(250)
 
-    /// Runs the `metrics_collect` hooks, then returns the metrics of the plugins and of their host as text.
-    package func metricsText(on loop: any EventLoop) -> EventLoopFuture<String> {
+    /// Runs the `metrics_collect` hooks.
+    package func collectMetrics(on loop: any EventLoop) -> EventLoopFuture<Void> {
         let collected = loop.makePromise(of: Void.self)
         if thread.watchdog.busyTime < Self.collectTimeout, thread.collectMetrics({ collected.succeed() }) {
             // A promise ignores its second result.
@@ -373,12 +373,13 @@ package final class PolicyEngine: Sendable {
         } else {
             collected.succeed()
         }
-        return collected.futureResult.map { [self] in
-            var out = Exposition()
-            PolicyMetrics.writeDefined(by: holder.current, to: &out)
-            writeHostMetrics(to: &out)
-            return out.text
-        }
+        return collected.futureResult
+    }
+
+    /// Writes the metrics that the plugins define themselves.
+    package func writeDefinedMetrics(to out: inout Exposition) {
+        let isLeader = node.status.leader.load(ordering: .relaxed) == node.memberID.rawValue
+        for family in holder.current.metricFamilies(isLeader: isLeader) { out.write(family) }
     }
 
     /// Writes the host's metrics about the plugins. It runs no script. Any thread.

@@ -23,7 +23,7 @@ package enum PolicyMetrics {
                 "moonraft_plugin_conflicts_total",
                 "Requests that were evaluated again because keys had changed since a script read them."), conflicts)
         appendRuns(set, timers, to: &out)
-        for family in set.hostMetricFamilies() { append(family, to: &out) }
+        for family in set.hostMetricFamilies() { out.write(family) }
         out.write(.pluginAuditDropped, thread.auditDropped)
         out.write(.pluginAuditGaps, thread.auditGaps)
         out.write(.pluginAuditRefusals, thread.auditRejections)
@@ -49,11 +49,6 @@ package enum PolicyMetrics {
         feeds(.pluginEventGaps) {
             Double($0.gaps)
         }
-    }
-
-    /// The metrics that the plugins define themselves.
-    static func writeDefined(by set: PluginSet, to out: inout Exposition) {
-        for family in set.metricFamilies() { append(family, to: &out) }
     }
 
     /// The metrics of the replicated state. They are the same on all members.
@@ -82,27 +77,6 @@ package enum PolicyMetrics {
         write(.gauge("moonraft_plugin_job_running", "1 while a job runs.")) { $0?.cursor == nil ? 0 : 1 }
         write(.gauge("moonraft_plugin_job_findings", "Keys that the last run of a job has reported.")) {
             Double($0?.job?.findingCount ?? 0)
-        }
-    }
-
-    package static func append(_ family: MetricFamily, to out: inout Exposition) {
-        out.family(family.name, family.kind, family.help)
-        for sample in family.samples {
-            let labels = sample.labels.map { ($0.name, $0.value) }
-            guard family.kind == .histogram else {
-                out.sample(family.name, labels: labels, sample.value)
-                continue
-            }
-            // The registry's buckets are cumulative, but `Exposition` expects separate counts.
-            var counts: [UInt64] = []
-            var before: UInt64 = 0
-            for count in sample.buckets {
-                counts.append(count &- before)
-                before = count
-            }
-            out.histogram(
-                family.name, labels: labels, bounds: family.bounds, counts: counts,
-                sum: sample.value)
         }
     }
 }

@@ -139,7 +139,9 @@ final class Monitor: Sendable {
         }
 
         var sample = MemberSample()
-        sample.metrics = Exposition.snapshot { collector.writeOwn(loops.map(\.statistics), to: &$0) }
+        var page = Exposition()
+        collector.writeOwn(loops.map(\.statistics), to: &page)
+        sample.metrics = MetricSnapshot(page)
         sample.load = observations.flatMap(\.load)
         sample.slowest = observations.flatMap(\.slowest)
         sample.outcomes = observations.flatMap(\.outcomes)
@@ -232,7 +234,7 @@ struct MonitorMetrics {
     var uses: [Moonraftpb_ResourceUse] = []
 
     func write(settingsHash: UInt32, to out: inout Exposition) {
-        out.write(.checkFailing, checks) { ([("check", $0)], failing.contains($0) ? 1 : 0) }
+        out.write(.checkFailing, checks.filter(failing.contains)) { ([("check", $0)], 1) }
         out.write(.monitorAgeSeconds, (Instant.now - sampledAt).inSeconds)
         out.write(.settingsHash, settingsHash)
         if let disk {

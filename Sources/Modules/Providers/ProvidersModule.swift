@@ -41,13 +41,7 @@ package final class ProvidersModule: Module {
             ($0.labels, Double($0.statistics.waitingRequests))
         }
         out.write(.providerUp, rows) { ($0.labels, $0.statistics.isUp ? 1 : 0) }
-        let durations = Metric.providerDurations
-        out.family(durations)
-        for row in rows {
-            let (counts, sum) = row.durations.snapshot
-            out.histogram(
-                durations.name, labels: row.labels, bounds: row.durations.buckets.upperBounds, counts: counts, sum: sum)
-        }
+        out.write(.providerDurations, histograms: rows.map { ($0.labels, $0.durations.snapshot) })
     }
 
     package static let checks = [

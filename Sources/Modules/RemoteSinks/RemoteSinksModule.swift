@@ -79,7 +79,7 @@ package final class RemoteSinksModule: Module {
             }
         }
         guard let set = member.plugins?.holder.current, !set.isEmpty else { return }
-        for family in set.sinkMetricFamilies() { PolicyMetrics.append(family, to: &out) }
+        for family in set.sinkMetricFamilies() { out.write(family) }
     }
 
     private static func decode(_ message: UnsafeRawBufferPointer, needsSink: Bool) throws -> Moonraftpb_SinkRequest {

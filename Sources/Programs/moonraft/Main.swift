@@ -3,5 +3,5 @@ import MoonraftMember
 /// The server.
 @main
 enum Main {
-    static func main() { Moonraft.main(modules: allModules) }
+    static func main() { Moonraft.main(modules: allModules, metricNames: metricNames) }
 }

@@ -24,8 +24,8 @@ package struct Moonraft: ParsableCommand {
 
     package init() {}
 
-    package static func main(modules: [any Module.Type]) {
-        Program.register(modules)
+    package static func main(modules: [any Module.Type], metricNames: Set<String> = []) {
+        Program.register(modules, metricNames: metricNames)
         let arguments = Array(Program.processArguments().dropFirst())
         if Program.invokedName == "etcdutl" { return runAsEtcdutl(arguments) }
         if arguments == ["--help"] || arguments == ["-h"] {

@@ -21,7 +21,12 @@ enum Program {
     static let settings = SettingTable(modules)
     /// ArgumentParser reads it several times at each start.
     static let settingsHelp = settings.help
-    static var pluginExtensions: PluginExtensions { PluginExtensions(of: modules) }
+    static var pluginExtensions: PluginExtensions {
+        var extensions = PluginExtensions(of: modules)
+        extensions.metricNames = metricNames.withLock { $0 }
+        return extensions
+    }
+    private static let metricNames = Mutex(Set<String>())
     private static let registered = Mutex<[any Module.Type]>([])
 
     /// The program that the user has typed. `moonctl` passes the plugin commands for local files on to this one.
@@ -31,7 +36,8 @@ enum Program {
     static let invokedName = baseName(of: processArguments().first ?? "")
 
     /// Called once, before anything reads `modules`.
-    static func register(_ modules: [any Module.Type]) {
+    static func register(_ modules: [any Module.Type], metricNames names: Set<String>) {
+        metricNames.withLock { $0 = names }
         // It belongs to `auth.users-file`, so no program is without it.
         registered.withLock { $0 = modules + [UserOriginService.self] }
     }

@@ -223,5 +223,5 @@ package func when(_ condition: Bool, _ symptom: @autoclosure () -> Symptom) -> [
 
 extension Metric {
     package static let checkFailing = gauge(
-        "moonraft_check_failing", "Whether this check of `moonctl doctor` finds something on the member.")
+        "moonraft_check_failing", "1 while this check of `moonctl doctor` finds something on the member, else absent.")
 }

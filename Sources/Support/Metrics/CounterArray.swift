@@ -61,15 +61,23 @@ package struct HistogramBuckets: Sendable, Equatable {
 
 /// A histogram of durations with one writing thread.
 package final class DurationHistogram: Sendable {
-    package let buckets: HistogramBuckets
+    private let bounds: [Double]
     private let boundsNanoseconds: [UInt64]
+    private let unitsPerSecond: Double
     // One cell per bucket, one for +Inf, and one for the sum in nanoseconds.
     private let cells: CounterArray
+    private let scale: NativeScale
+    private let nativeCells = CounterArray(count: NativeScale.cellCount)
 
-    package init(_ buckets: HistogramBuckets) {
-        self.buckets = buckets
+    /// - Parameters:
+    ///   - buckets: in seconds.
+    ///   - unitsPerSecond: 1,000 for a series in milliseconds.
+    package init(_ buckets: HistogramBuckets, unitsPerSecond: Double = 1) {
+        self.unitsPerSecond = unitsPerSecond
+        bounds = buckets.upperBounds.map { $0 * unitsPerSecond }
         boundsNanoseconds = buckets.upperBounds.map { UInt64($0 * 1e9) }
         cells = CounterArray(count: buckets.upperBounds.count + 2)
+        scale = NativeScale(firstBound: bounds[0])
     }
 
     /// Counts one duration. Only the owning thread may call this.
@@ -79,14 +87,17 @@ package final class DurationHistogram: Sendable {
         while index < boundsNanoseconds.count && nanoseconds > boundsNanoseconds[index] {
             index += 1
         }
+        nativeCells.add(scale.cell(of: Double(nanoseconds) / 1e9 * unitsPerSecond))
         cells.add(index)
         cells.add(boundsNanoseconds.count + 1, nanoseconds)
     }
 
-    /// A copy for the exposition, with counts per bucket that are not cumulative. Counts and sum may differ
-    /// slightly, because the writer continues.
-    package var snapshot: (counts: [UInt64], sumSeconds: Double) {
-        let counts = (0...boundsNanoseconds.count).map { cells[$0] }
-        return (counts, Double(cells[boundsNanoseconds.count + 1]) / 1e9)
+    /// A copy for the exposition. Its counts and its sum may differ slightly, because the writer continues.
+    package var snapshot: Histogram {
+        let counts = (0...bounds.count).map { cells[$0] }
+        let isEmpty = counts.allSatisfy { $0 == 0 }
+        return Histogram(
+            bounds: bounds, counts: counts, sum: Double(cells[bounds.count + 1]) / 1e9 * unitsPerSecond,
+            native: isEmpty ? nil : scale.buckets((0..<nativeCells.count).lazy.map { self.nativeCells[$0] }))
     }
 }

@@ -1,64 +1,26 @@
 /// The series of one scrape as values, for a member that reads its own metrics.
 ///
-/// It leaves out counters and histograms that are still zero, which are most of a page.
+/// It leaves out counters and histograms that are still zero.
 package struct MetricSnapshot: Sendable {
     package typealias Labels = [String: String]
-
-    package struct Histogram: Sendable, Equatable {
-        package let bounds: [Double]
-        /// Not cumulative. The last count is for the values above all bounds.
-        package private(set) var counts: [UInt64]
-        package private(set) var sum: Double
-
-        package init(bounds: [Double], counts: [UInt64], sum: Double) {
-            self.bounds = bounds
-            self.counts = counts
-            self.sum = sum
-        }
-
-        package var count: UInt64 { counts.reduce(0, &+) }
-        package var mean: Double { count == 0 ? 0 : sum / Double(count) }
-
-        /// The number of values in the buckets that begin at `bound` or above.
-        package func count(above bound: Double) -> UInt64 {
-            zip(bounds, counts.dropFirst()).reduce(0) { $0 &+ ($1.0 >= bound ? $1.1 : 0) }
-        }
-
-        /// Interpolates within a bucket, as Prometheus does. Nil without values.
-        package func quantile(_ share: Double) -> Double? {
-            var rank = share * Double(count)
-            for (index, bound) in bounds.enumerated() where counts[index] > 0 {
-                let start = index == 0 ? 0 : bounds[index - 1]
-                if rank <= Double(counts[index]) { return start + (bound - start) * rank / Double(counts[index]) }
-                rank -= Double(counts[index])
-            }
-            return count == 0 ? nil : bounds.last
-        }
-
-        /// The values of both. Members of different releases may have different bounds; a bucket of `right` then counts
-        /// in the bucket of `left` that holds its upper bound.
-        package static func + (left: Self, right: Self) -> Self {
-            var total = left
-            total.sum += right.sum
-            var index = 0
-            for (bound, count) in zip(right.bounds + [.infinity], right.counts) {
-                while index < left.bounds.count, left.bounds[index] < bound { index += 1 }
-                total.counts[index] &+= count
-            }
-            return total
-        }
-
-        /// What was counted after `old`. A histogram that has begun again counts from zero.
-        package func increase(since old: Self?) -> Self {
-            guard let old, old.bounds == bounds, zip(counts, old.counts).allSatisfy(>=) else { return self }
-            return Self(bounds: bounds, counts: zip(counts, old.counts).map(-), sum: max(0, sum - old.sum))
-        }
-    }
 
     var values: [String: [Labels: Double]] = [:]
     var histograms: [String: [Labels: Histogram]] = [:]
 
     package init() {}
+
+    package init(_ page: Exposition) {
+        for family in page.families {
+            for sample in family.samples {
+                if var histogram = sample.histogram {
+                    histogram.native = nil
+                    if histogram.count > 0 { histograms[family.name, default: [:]][Labels(labels: sample.labels)] = histogram }
+                } else if sample.value != 0 || family.metric.type != .counter {
+                    values[family.name, default: [:]][Labels(labels: sample.labels)] = sample.value
+                }
+            }
+        }
+    }
 
     /// All series of a metric.
     package subscript(metric: Metric) -> [Labels: Double] { values[metric.name] ?? [:] }
@@ -90,7 +52,6 @@ package struct MetricSnapshot: Sendable {
 /// What has happened between two snapshots.
 package struct MetricWindow {
     package typealias Labels = MetricSnapshot.Labels
-    package typealias Histogram = MetricSnapshot.Histogram
 
     package let old: MetricSnapshot
     package let new: MetricSnapshot
@@ -130,5 +91,5 @@ package struct MetricWindow {
 }
 
 extension MetricSnapshot.Labels {
-    init(labels: [(String, String)]) { self.init(labels) { _, last in last } }
+    init(labels: MetricSample.Labels) { self.init(labels.map { ($0.name, $0.value) }) { _, last in last } }
 }

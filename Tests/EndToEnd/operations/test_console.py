@@ -175,10 +175,9 @@ def test_with_tls(tmp_path, binary, chromium):
 def test_a_hidden_page_asks_for_nothing(server, console):
     def streams():
         text = ask(server, "/metrics", method="GET")[1]
-        label = '{grpc_method="%s",grpc_service="moonraftpb.Console",grpc_type="server_stream"} '
-        return sum(int(text.split("grpc_server_started_total" + label % name)[1].split()[0]) for name in ("Figures", "Activity")) \
-            - sum(int(line.split()[1]) for line in text.splitlines()
-                  if line.startswith("grpc_server_handled_total") and 'Console",grpc_type="server_stream"' in line)
+        lines = [line for line in text.splitlines() if 'Console",grpc_type="server_stream"' in line]
+        return sum(sign * int(line.split()[1]) for name, sign in (("started", 1), ("handled", -1))
+                   for line in lines if line.startswith("grpc_server_%s_total" % name))
 
     eventually(lambda: streams() == 2)
     console.run("Object.defineProperty(document, 'hidden', {value: true, configurable: true});"

@@ -257,7 +257,7 @@ def test_grpc_series_exist_before_the_first_call(exercised):
     """Rates over a counter need its zero."""
     _, series = exercised
     for service, method, kind in (("KV", "Compact", "unary"), ("Watch", "Watch", "bidi_stream"),
-                                  ("Lease", "LeaseKeepAlive", "bidi_stream"), ("Maintenance", "Defragment", "unary")):
+                                  ("Lease", "LeaseKeepAlive", "bidi_stream"), ("Maintenance", "HashKV", "unary")):
         labels = 'grpc_method="%s",grpc_service="etcdserverpb.%s",grpc_type="%s"' % (method, service, kind)
         assert "grpc_server_started_total{%s}" % labels in series
         assert 'grpc_server_handled_total{grpc_code="Unavailable",%s}' % labels in series

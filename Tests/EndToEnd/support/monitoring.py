@@ -38,7 +38,7 @@ def hurried(rules):
 class Prometheus:
     """Scrapes the addresses every second as the job `etcd`."""
 
-    def __init__(self, directory, addresses, rules=(RULES,)):
+    def __init__(self, directory, addresses, rules=(RULES,), flags=()):
         self.directory = Path(directory)
         self.directory.mkdir(parents=True, exist_ok=True)
         files = []
@@ -54,7 +54,7 @@ class Prometheus:
         with open(self.directory / "log", "wb") as log:
             self.process = subprocess.Popen(
                 [program(), "--config.file", str(configuration), "--storage.tsdb.path", str(self.directory / "data"),
-                 "--web.listen-address", self.address], stdout=log, stderr=log)
+                 "--web.listen-address", self.address, *flags], stdout=log, stderr=log)
 
     def __enter__(self):
         try:

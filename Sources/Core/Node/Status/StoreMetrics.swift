@@ -92,17 +92,15 @@ package struct StoreMetrics {
         out.write(
             .histogram(
                 "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds", "The duration of whole compactions."),
-            durations.compaction, unitsPerSecond: 1000)
+            durations.compaction)
         out.write(
             .histogram(
                 "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds",
-                "The duration of the database commits of compactions."), durations.compactionCommit,
-            unitsPerSecond: 1000)
+                "The duration of the database commits of compactions."), durations.compactionCommit)
         out.write(
             .histogram(
                 "etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds",
-                "The duration of the steps in which compactions work on the index."), durations.indexCompactionStep,
-            unitsPerSecond: 1000)
+                "The duration of the steps in which compactions work on the index."), durations.indexCompactionStep)
     }
 
     private func snapshots(_ out: inout Exposition) {

@@ -7,74 +7,70 @@ import MoonraftStateMachine
 import MoonraftThreads
 import Synchronization
 
-/// The methods that a server has.
-struct MethodSeries {
-    let all: [Method]
-    /// Half of the page's lines, each with the position of its counter.
-    let handled: [(Exposition.Series, Int)]
-
-    init(_ methods: [Method]) {
-        all = methods
-        handled = methods.flatMap { method in
-            RPCCode.allCases.map { code in
-                let labels = [("grpc_code", code.name)] + method.labels
-                let series = Exposition.Series(Metric.grpcHandled.name, labels: labels)
-                return (series, method.id.rawValue * 17 + Int(code.rawValue))
-            }
-        }
-    }
-}
-
 /// The metrics of the calls of all event loops, and of applied log entries.
 ///
-/// As in etcd, a series of these histograms appears after its first call. If every method and result had one from the
-/// start, they would be the larger half of a scrape.
+/// If every method had a series for every status, those zeros would be most of a scrape. But `rate` misses the step with which a
+/// series appears. So a method has series from its first call on, or from the start if applications depend on it, and these
+/// include the statuses that alerts count as failures.
 enum CallMetrics {
-    private typealias Row = (labels: Exposition.Labels, histogram: CallDurations.Histogram)
+    private static let methodsFromStart: [Method] = [
+        .range, .put, .deleteRange, .txn, .compact, .watch, .leaseGrant, .leaseRevoke, .leaseKeepAlive,
+    ]
+    private static let codesFromStart: Set<RPCCode> = [
+        .ok, .unknown, .deadlineExceeded, .resourceExhausted, .failedPrecondition, .internal, .unavailable, .dataLoss,
+    ]
 
     /// - Parameter isExtensive: what `--metrics extensive` means in etcd.
     static func write(
-        _ loops: [LoopStatistics], _ methods: MethodSeries, node: Node, isExtensive: Bool, to out: inout Exposition
+        _ loops: [LoopStatistics], _ all: [Method], node: Node, isExtensive: Bool, to out: inout Exposition
     ) {
         outcomes(loops, node, &out)
         guard var rpc = loops.first?.rpc else { return }
         for other in loops.dropFirst() { rpc.add(other.rpc) }
+        let methods = all.filter { methodsFromStart.contains($0) || value(rpc.started, $0.id.rawValue) > 0 }
         grpc(rpc, methods, &out)
         clients(loops, &out)
         out.write(
             .counter("moonraft_slow_requests_total", "Unary requests that were slow enough to be logged."),
             loops.reduce(UInt64(0)) { $0 &+ $1.slowRequests })
-        let requests = methods.all.filter { $0.flow == .unary && rpc.durations.hasCalls($0.id) }.flatMap { method in
+        let requests = methods.filter { $0.flow == .unary }.flatMap { method in
             [false, true].map {
-                Row([("success", "\($0)"), ("type", method.name)], rpc.durations.doubling(method.id, isOK: $0))
+                ([("success", "\($0)"), ("type", method.name)], rpc.durations.doubling(method.id, isOK: $0))
             }
         }
-        write(.requestDuration, requests.filter { !$0.histogram.isEmpty }, &out)
+        out.write(.requestDuration, histograms: requests)
         applies(node.status.statistics.applyDurations, &out)
         guard isExtensive else { return }
-        // As in etcd, all methods are present from the start.
-        write(
-            .histogram(
-                "grpc_server_handling_seconds",
-                "Histogram of response latency (seconds) of gRPC that had been application-level handled by the server."
-            ), methods.all.map { ($0.labels, rpc.durations.decimal($0.id)) }, &out)
+        out.write(
+            MetricFamily(
+                .histogram(
+                    "grpc_server_handling_seconds",
+                    "Histogram of response latency (seconds) of gRPC that had been application-level handled by the server."
+                ), samples: methods.map { MetricSample(labels: $0.labels, rpc.durations.decimal($0.id)) }))
     }
 
-    private static func grpc(_ rpc: ServerStatistics, _ methods: MethodSeries, _ out: inout Exposition) {
-        func value(_ values: [UInt64], _ index: Int) -> Double {
-            index < values.count ? Double(values[index]) : 0
-        }
+    private static func value(_ values: [UInt64], _ index: Int) -> Double {
+        index < values.count ? Double(values[index]) : 0
+    }
+
+    private static func grpc(_ rpc: ServerStatistics, _ methods: [Method], _ out: inout Exposition) {
         func byMethod(_ metric: Metric, _ values: [UInt64]) {
-            out.write(metric, methods.all) { ($0.labels, value(values, $0.id.rawValue)) }
+            out.write(metric, methods) { ($0.labels, value(values, $0.id.rawValue)) }
         }
         byMethod(.counter("grpc_server_started_total", "Total number of RPCs started on the server."), rpc.started)
-        out.family(.grpcHandled)
-        for (series, index) in methods.handled { out.sample(series, value(rpc.handled, index)) }
-        for method in methods.all where value(rpc.rejectedByPolicy, method.id.rawValue) > 0 {
-            out.sample(
-                Metric.grpcHandled.name, labels: [("grpc_code", "RejectedByPolicy")] + method.labels,
-                value(rpc.rejectedByPolicy, method.id.rawValue))
+        var handled = MetricFamily(.grpcHandled)
+        for method in methods {
+            func add(_ code: String, _ count: Double, isFromStart: Bool) {
+                guard count > 0 || isFromStart else { return }
+                handled.samples.append(MetricSample(labels: [("grpc_code", code)] + method.labels, value: count))
+            }
+            for code in RPCCode.allCases {
+                let count = value(rpc.handled, method.id.rawValue * 17 + Int(code.rawValue))
+                add(code.name, count, isFromStart: codesFromStart.contains(code))
+            }
+            add("RejectedByPolicy", value(rpc.rejectedByPolicy, method.id.rawValue), isFromStart: false)
         }
+        out.write(handled)
         byMethod(.messagesReceived, rpc.messagesReceived)
         byMethod(
             .counter("grpc_server_msg_sent_total", "Total number of gRPC stream messages sent by the server."),
@@ -119,33 +115,18 @@ enum CallMetrics {
     }
 
     private static func applies(_ durations: ApplyDurations, _ out: inout Exposition) {
-        var rows: [Row] = []
+        var rows: [(Exposition.Labels, Histogram)] = []
         for kind in Command.Kind.allCases {
             guard let operation = kind.etcdName else { continue }
             for succeeded in [false, true] {
-                let histogram = durations[kind, succeeded: succeeded]
-                let (counts, sum) = histogram.snapshot
-                rows.append(
-                    (
-                        [("op", operation), ("success", "\(succeeded)"), ("version", "v3")],
-                        .init(bounds: histogram.buckets.upperBounds, counts: counts, sumSeconds: sum)
-                    ))
+                let labels = [("op", operation), ("success", "\(succeeded)"), ("version", "v3")]
+                rows.append((labels, durations[kind, succeeded: succeeded].snapshot))
             }
         }
-        write(
+        out.write(
             .histogram(
                 "etcd_server_apply_duration_seconds", "The latency distributions of v2 apply called by backend."),
-            rows.filter { !$0.histogram.isEmpty }, &out)
-    }
-
-    /// Omits a family without samples, like etcd's metrics library.
-    private static func write(_ metric: Metric, _ rows: [Row], _ out: inout Exposition) {
-        if !rows.isEmpty { out.family(metric) }
-        for (labels, histogram) in rows {
-            out.histogram(
-                metric.name, labels: labels, bounds: histogram.bounds, counts: histogram.counts,
-                sum: histogram.sumSeconds)
-        }
+            histograms: rows)
     }
 
     private static func clients(_ loops: [LoopStatistics], _ out: inout Exposition) {
@@ -167,7 +148,7 @@ enum CallMetrics {
 
 extension Method {
     /// The labels that gRPC's metrics library uses.
-    var labels: [(String, String)] {
+    var labels: Exposition.Labels {
         [("grpc_method", name), ("grpc_service", service), ("grpc_type", flow.rawValue)]
     }
 }
@@ -183,9 +164,6 @@ extension Command.Kind {
         case .leaseGrant: "LeaseGrant"
         case .leaseRevoke: "LeaseRevoke"
         case .leaseCheckpoint: "LeaseCheckpoint"
-        case .beginLineage: "BeginHistory"
-        case .concede: "Concede"
-        case .raiseFeatureLevel: "RaiseFeatureLevel"
         case .alarm: "Alarm"
         case .memberUpdate: "ClusterMemberAttrSet"
         case .clusterVersion: "ClusterVersionSet"
@@ -202,7 +180,7 @@ extension Command.Kind {
         case .roleGrantPermission: "AuthRoleGrantPermission"
         case .roleRevokePermission: "AuthRoleRevokePermission"
         case .memberURLs, .pluginChunk, .pluginSet, .pluginActivate, .pluginVote, .pluginConclude, .pluginLogin,
-            .importData, .record, .initialUsers:
+            .importData, .record, .initialUsers, .beginLineage, .concede, .raiseFeatureLevel:
             nil
         }
     }

@@ -38,7 +38,7 @@ package final class MetricsCollector: Sendable {
     /// Set before the server listens.
     let loops = Mutex<[ServerLoop]>([])
     let maxConnections = Atomic(0)
-    let methods = Mutex(MethodSeries(Method.builtIn))
+    let methods = Mutex(Method.builtIn)
     private let registered = Mutex<[any StatusSource]>([])
     let peers: @Sendable () -> [PeerCounters]
     let node: Node
@@ -68,14 +68,14 @@ package final class MetricsCollector: Sendable {
     package var readinessProblem: String? { sources.lazy.compactMap(\.readinessProblem).first }
 
     /// The page `/metrics`.
-    func collect(on eventLoop: any EventLoop) -> EventLoopFuture<[UInt8]> {
+    func collect(on eventLoop: any EventLoop) -> EventLoopFuture<Exposition> {
         let parts = loops.withLock { $0 }.map { loop in loop.eventLoop.submit { Self.statistics(of: loop) } }
-        let ofPlugins = policy?.metricsText(on: eventLoop) ?? eventLoop.makeSucceededFuture("")
-        return EventLoopFuture.whenAllSucceed(parts, on: eventLoop).and(ofPlugins).map { [self] loops, ofPlugins in
-            var out = Exposition(capacity: 256 << 10)
-            writeWithoutPlugins(loops, to: &out)
-            out.append(ofPlugins)
-            return out.bytes
+        let collected = policy?.collectMetrics(on: eventLoop) ?? eventLoop.makeSucceededVoidFuture()
+        return EventLoopFuture.whenAllSucceed(parts, on: eventLoop).and(collected).map { [self] loops, _ in
+            var out = Exposition()
+            writeOwn(loops, to: &out)
+            policy?.writeDefinedMetrics(to: &out)
+            return out
         }
     }
 
@@ -90,19 +90,14 @@ package final class MetricsCollector: Sendable {
         }
     }
 
-    /// All metrics except those that plugins define. It runs no script.
-    package func writeOwn(_ loops: [LoopStatistics], to out: inout Exposition) {
-        writeWithoutPlugins(loops, to: &out)
-        policy?.writeHostMetrics(to: &out)
-    }
-
     private static func statistics(of loop: ServerLoop) -> LoopStatistics {
         var statistics = LoopStatistics(rpc: loop.statistics)
         (loop.userState as? any LoopReporter)?.report(into: &statistics)
         return statistics
     }
 
-    private func writeWithoutPlugins(_ loops: [LoopStatistics], to out: inout Exposition) {
+    /// All metrics except those that plugins define. It runs no script.
+    package func writeOwn(_ loops: [LoopStatistics], to out: inout Exposition) {
         CallMetrics.write(
             loops, methods.withLock { $0 }, node: node, isExtensive: options.servesCallDurations, to: &out)
         WatchMetrics.write(loops, to: &out)
@@ -116,6 +111,7 @@ package final class MetricsCollector: Sendable {
         // Without a quota, report the maximum size of the database, because alerts compare its size with this number.
         // With 0 it would seem infinitely full. With etcd's −1, alerts would expect it to be full within four hours.
         out.write(.quotaBytes, options.quotaBytes.map(Double.init) ?? Double(node.options.backend.mapBytes))
+        policy?.writeHostMetrics(to: &out)
     }
 }
 

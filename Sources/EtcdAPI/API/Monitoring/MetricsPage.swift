@@ -5,6 +5,7 @@
 // time.
 
 import MoonraftGzip
+import MoonraftMetrics
 import MoonraftRPC
 import NIOCore
 
@@ -26,9 +27,35 @@ final class MetricsPage {
         }
     }
 
+    /// The form in which a scraper wants the page.
+    struct Format: Hashable {
+        static let text = "text/plain; version=0.0.4; charset=utf-8"
+        static let protobuf = "application/vnd.google.protobuf; proto=io.prometheus.client.MetricFamily; encoding=delimited"
+
+        let isProtobuf: Bool
+        let isCompressed: Bool
+
+        init(accept: String, acceptEncoding: String) {
+            let ofProtobuf = Self.weight(of: Self.protobuf, in: accept)
+            isProtobuf = ofProtobuf > 0 && ofProtobuf >= Self.weight(of: "text/plain", in: accept)
+            isCompressed = Self.weight(of: "gzip", in: acceptEncoding) > 0
+        }
+
+        /// The weight that a header gives to a name with its parameters; 0 if it does not list it (RFC 9110, section 12.4.2).
+        private static func weight(of wanted: String, in header: String) -> Double {
+            func parts(_ text: some StringProtocol) -> [Substring] {
+                text.lowercased().filter { !$0.isWhitespace && $0 != "\"" }.split(separator: ";")
+            }
+            let offers = String(decoding: header.utf8.prefix(1024), as: UTF8.self).split(separator: ",").map(parts)
+            return offers.filter(Set(parts(wanted)).isSubset).map { offer in
+                offer.first { $0.hasPrefix("q=") }.map { Double($0.dropFirst(2)) ?? 0 } ?? 1
+            }.max() ?? 0
+        }
+    }
+
     private struct Scrape {
         let responder: HTTPResponder
-        let acceptsGzip: Bool
+        let format: Format
     }
 
     /// Each response is a copy of the page, so one build serves only this many. Connections take turns.
@@ -36,20 +63,20 @@ final class MetricsPage {
     private static let queueLimits = QueueLimits(maxJobs: 4096, maxJobsPerFlow: 128)
 
     private let eventLoop: any EventLoop
-    private let build: () -> EventLoopFuture<[UInt8]>
+    private let build: () -> EventLoopFuture<Exposition>
     private let waiting = WeightedQueue<Scrape>()
     private var pace = Pace()
     /// Whether a build is running or scheduled.
     private var isBusy = false
 
-    init(_ eventLoop: any EventLoop, build: @escaping () -> EventLoopFuture<[UInt8]>) {
+    init(_ eventLoop: any EventLoop, build: @escaping () -> EventLoopFuture<Exposition>) {
         self.eventLoop = eventLoop
         self.build = build
     }
 
     func serve(_ request: HTTPRequest, _ responder: HTTPResponder) {
-        let scrape = Scrape(
-            responder: responder, acceptsGzip: Self.acceptsGzip(request.header("accept-encoding") ?? ""))
+        let format = Format(accept: request.header("accept") ?? "", acceptEncoding: request.header("accept-encoding") ?? "")
+        let scrape = Scrape(responder: responder, format: format)
         let connection = Flow(sender: String(UInt(bitPattern: ObjectIdentifier(request.share))))
         let dropped = waiting.offer(scrape, to: connection, within: Self.queueLimits)
         dropped?.responder.respond(429)
@@ -79,28 +106,20 @@ final class MetricsPage {
         }
     }
 
-    private func respond(to scrapes: [Scrape], with result: Result<[UInt8], any Error>) {
-        let page: [UInt8]
+    private func respond(to scrapes: [Scrape], with result: Result<Exposition, any Error>) {
+        let page: Exposition
         do { page = try result.get() } catch {
             for scrape in scrapes { scrape.responder.respond(500, body: Array("\(error)\n".utf8)) }
             return
         }
-        let compressed = scrapes.contains(where: \.acceptsGzip) ? Gzip.deflate(page) : nil
-        let headers = [("Content-Type", "text/plain; version=0.0.4; charset=utf-8"), ("Vary", "Accept-Encoding")]
-        for scrape in scrapes {
-            if scrape.acceptsGzip, let compressed {
-                scrape.responder.respond(200, headers: headers + [("Content-Encoding", "gzip")], body: compressed)
-            } else {
-                scrape.responder.respond(200, headers: headers, body: page)
+        for (format, scrapes) in Dictionary(grouping: scrapes, by: \.format) {
+            var body = format.isProtobuf ? page.protobuf : page.bytes
+            var headers = [("Content-Type", format.isProtobuf ? Format.protobuf : Format.text), ("Vary", "Accept, Accept-Encoding")]
+            if format.isCompressed, let compressed = Gzip.deflate(body) {
+                body = compressed
+                headers.append(("Content-Encoding", "gzip"))
             }
-        }
-    }
-
-    /// Whether the value of `Accept-Encoding` names gzip with a weight above zero (RFC 9110, section 12.5.3).
-    static func acceptsGzip(_ header: String) -> Bool {
-        let text = String(decoding: header.utf8.prefix(256), as: UTF8.self).lowercased().filter { !$0.isWhitespace }
-        return text.split(separator: ",").contains { coding in
-            coding == "gzip" || coding.hasPrefix("gzip;q=") && Double(coding.dropFirst("gzip;q=".count)) ?? 0 > 0
+            for scrape in scrapes { scrape.responder.respond(200, headers: headers, body: body) }
         }
     }
 }

@@ -38,7 +38,7 @@ package struct StatisticsSampler {
             for loop in loops.dropFirst() { durations.add(loop.rpc.durations) }
             if let before {
                 statistics.milliseconds = UInt64(max(1, (now - before.time).wholeMilliseconds))
-                statistics.calls = collector.methods.withLock { $0.all }.compactMap {
+                statistics.calls = collector.methods.withLock { $0 }.compactMap {
                     Self.calls($0, before.durations, durations)
                 }
             }
@@ -97,7 +97,7 @@ package struct StatisticsSampler {
             let sum = more.reduce(0, &+)
             calls.count += sum
             if !isOK { calls.failed = sum }
-            seconds += new.sumSeconds - old.sumSeconds
+            seconds += new.sum - old.sum
             counts = counts.isEmpty ? more : zip(counts, more).map { $0 &+ $1 }
             bounds = new.bounds
         }

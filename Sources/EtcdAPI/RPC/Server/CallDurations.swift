@@ -1,3 +1,5 @@
+import MoonraftMetrics
+
 /// The durations of one loop's calls, by method and by whether the status was OK.
 ///
 /// One count serves two sets of buckets: etcd's, which double from 1 ms to 8192 ms
@@ -11,6 +13,9 @@ package struct CallDurations: Sendable {
     private static var rowWidth: Int { bucketCount * 2 + 1 }
 
     private var cells: [UInt64]
+    private let scale = NativeScale(firstBound: 0.001)
+    /// The native buckets of each row; empty until it has counted a call.
+    private var native: [[UInt64]]
 
     /// The bound of the second set inside a bucket of the first, in milliseconds.
     @inline(__always)
@@ -31,14 +36,20 @@ package struct CallDurations: Sendable {
         }
     }
 
-    init(methodCount: Int) { cells = Array(repeating: 0, count: methodCount * 2 * Self.rowWidth) }
+    init(methodCount: Int) {
+        cells = Array(repeating: 0, count: methodCount * 2 * Self.rowWidth)
+        native = Array(repeating: [], count: methodCount * 2)
+    }
 
     @inline(__always)
     mutating func observe(_ method: MethodID, isOK: Bool, nanoseconds: UInt64) {
         let rounded = nanoseconds == 0 ? 0 : (nanoseconds - 1) / 1_000_000
         let bucket = min(Self.bucketCount - 1, UInt64.bitWidth - rounded.leadingZeroBitCount)
         let isAbove = Self.innerBound(bucket).map { rounded >= $0 } ?? false
-        let row = (method.rawValue * 2 + (isOK ? 1 : 0)) * Self.rowWidth
+        let number = method.rawValue * 2 + (isOK ? 1 : 0)
+        if native[number].isEmpty { native[number] = Array(repeating: 0, count: NativeScale.cellCount) }
+        native[number][scale.cell(of: Double(nanoseconds) / 1e9)] &+= 1
+        let row = number * Self.rowWidth
         cells[row + bucket * 2 + (isAbove ? 1 : 0)] &+= 1
         cells[row + Self.rowWidth - 1] &+= nanoseconds
     }
@@ -47,22 +58,12 @@ package struct CallDurations: Sendable {
     package mutating func add(_ other: CallDurations) {
         while cells.count < other.cells.count { cells.append(0) }
         for index in other.cells.indices { cells[index] &+= other.cells[index] }
+        while native.count < other.native.count { native.append([]) }
+        for index in other.native.indices { native[index] = Self.sum(native[index], other.native[index]) }
     }
 
-    /// One histogram: the upper bounds in seconds, the count of each bucket, one more count for longer calls, and the
-    /// sum.
-    package struct Histogram: Sendable {
-        package var bounds: [Double]
-        package var counts: [UInt64]
-        package var sumSeconds: Double
-
-        package init(bounds: [Double], counts: [UInt64], sumSeconds: Double) {
-            self.bounds = bounds
-            self.counts = counts
-            self.sumSeconds = sumSeconds
-        }
-
-        package var isEmpty: Bool { counts.allSatisfy { $0 == 0 } }
+    private static func sum(_ left: [UInt64], _ right: [UInt64]) -> [UInt64] {
+        left.isEmpty ? right : right.isEmpty ? left : zip(left, right).map(&+)
     }
 
     /// Whether a call of this method has ended. Most methods are never called, and their histograms need not be built.
@@ -73,12 +74,10 @@ package struct CallDurations: Sendable {
     /// The histogram with etcd's buckets.
     package func doubling(_ method: MethodID, isOK: Bool) -> Histogram {
         let row = row(method, isOK: isOK)
-        var result = Histogram(bounds: [], counts: [], sumSeconds: Double(row[Self.rowWidth - 1]) / 1e9)
-        for bucket in 0..<Self.bucketCount {
-            if bucket < Self.bucketCount - 1 { result.bounds.append(Double(1 << bucket) / 1000) }
-            result.counts.append(row[bucket * 2] &+ row[bucket * 2 + 1])
-        }
-        return result
+        return Histogram(
+            bounds: (0..<Self.bucketCount - 1).map { Double(1 << $0) / 1000 },
+            counts: (0..<Self.bucketCount).map { row[$0 * 2] &+ row[$0 * 2 + 1] },
+            sum: Double(row[Self.rowWidth - 1]) / 1e9, native: scale.buckets(nativeRow(method, isOK: isOK)))
     }
 
     /// The histogram with the buckets of gRPC's library, for all statuses.
@@ -86,16 +85,22 @@ package struct CallDurations: Sendable {
         let failed = row(method, isOK: false)
         let succeeded = row(method, isOK: true)
         let sum = failed[Self.rowWidth - 1] &+ succeeded[Self.rowWidth - 1]
-        var result = Histogram(bounds: [], counts: [0], sumSeconds: Double(sum) / 1e9)
+        var bounds: [Double] = []
+        var counts: [UInt64] = [0]
         for cell in 0..<Self.rowWidth - 1 {
             // An odd cell is above the inner bound of its bucket. The next bucket of this set begins there.
             if !cell.isMultiple(of: 2), let bound = Self.innerBound(cell / 2) {
-                result.bounds.append(Double(bound) / 1000)
-                result.counts.append(0)
+                bounds.append(Double(bound) / 1000)
+                counts.append(0)
             }
-            result.counts[result.counts.count - 1] &+= failed[cell] &+ succeeded[cell]
+            counts[counts.count - 1] &+= failed[cell] &+ succeeded[cell]
         }
-        return result
+        let both = Self.sum(nativeRow(method, isOK: false), nativeRow(method, isOK: true))
+        return Histogram(bounds: bounds, counts: counts, sum: Double(sum) / 1e9, native: scale.buckets(both))
+    }
+
+    private func nativeRow(_ method: MethodID, isOK: Bool) -> [UInt64] {
+        native.dropFirst(method.rawValue * 2 + (isOK ? 1 : 0)).first ?? []
     }
 
     private func row(_ method: MethodID, isOK: Bool) -> [UInt64] {

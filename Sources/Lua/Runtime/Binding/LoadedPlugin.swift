@@ -193,7 +193,7 @@ package final class LoadedPlugin: @unchecked Sendable {
         shared = previous?.shared ?? PluginSharedState()
         state = try manifest.capabilities.contains(.state) ? Self.state(of: binding, environment, previous) : nil
         let series = previous.flatMap { $0.metrics.declarations == manifest.metrics ? $0.metrics : nil }
-        metrics = series ?? MetricRegistry(manifest.metrics)
+        metrics = series ?? MetricRegistry(manifest.metrics, of: binding.id)
         credentials = CredentialSources(replacing: previous?.credentials)
         sources = LuaSources(package, libraries)
     }

@@ -126,6 +126,9 @@ package struct PluginExtensions: Sendable {
     /// Behind `provider.get` and `provider.post`.
     package var provider: (any DeclaredProvider.Type)?
 
+    /// The names that the program's own metrics take, or may take later.
+    package var metricNames: Set<String> = []
+
     package init() {}
 
     package var sinkKinds: [any SinkKind.Type] { sinkProviders.flatMap { $0.kinds } }

@@ -35,10 +35,12 @@ final class MetricFunctions {
         }
         try readKey(call, from: 2, index)
         if context.scope.isDryRun { return }
-        if collected != nil && registry.declarations[index].kind == .gauge {
-            collected?[index].update(update, value, key: key)
+        let isGauge = registry.declarations[index].kind == .gauge
+        let isOfStore = isGauge && context.role == .events && context.scope.notes.hasRead
+        if collected != nil && isGauge {
+            collected?[index].update(update, value, key: key, isOfStore: isOfStore)
         } else {
-            registry.update(index, update, value, key: key)
+            registry.update(index, update, value, key: key, isOfStore: isOfStore)
         }
     }
 
@@ -51,7 +53,7 @@ final class MetricFunctions {
     }
 
     /// Call it before `metrics_collect` runs. Until ``endCollection(isComplete:)``, what the script writes to gauges is held back.
-    func beginCollection() { collected = context.plugin.metrics.declarations.map(SeriesTable.init) }
+    func beginCollection() { collected = context.plugin.metrics.emptyTables }
 
     /// If the hook has succeeded, its series replace those of its last run.
     func endCollection(isComplete: Bool) {

@@ -172,7 +172,7 @@ extension PluginSet {
         plugins.filter { $0.mode != .off }.flatMap { plugin in
             plugin.reportedMistakes + plugin.mistakesInMatch + plugin.copiesOfSecrets
                 + (hasUsers ? [] : plugin.unenforcedRoles)
-        }
+        } + metricMistakes
     }
 }
 

@@ -25,12 +25,16 @@ private enum PluginFile {
 
     /// The text of the plugin.toml that the file stands for.
     static func manifest(of package: PluginPackage) throws(PluginError) -> String {
-        let declared = try load(package, metrics: nil).functions.context.declaration ?? .map([])
+        // A file without `declare` runs to its end, and may use its counters.
+        let counters = usedCounters(in: package)
+        let declared = try load(package, metrics: .map(counters), stopsAtDeclaration: true).functions.context.declaration ?? .map([])
         guard var pairs = declared.pairs else { throw error(package, "declare takes a table with named fields") }
         if let key = givenKeys.first(where: { declared[$0] != nil }) {
             throw error(package, "declare: only a directory with \(PluginManifest.fileName) can have \(key)")
         }
-        let vm = try load(package, metrics: declared["metrics"] ?? .map([]))
+        var metrics = declared["metrics"] ?? .map([])
+        if let own = metrics.pairs { metrics = .map(own + counters.filter { counter in !own.contains { $0.key == counter.key } }) }
+        let vm = try load(package, metrics: metrics, stopsAtDeclaration: false)
         func set(_ key: String, _ value: LuaValue) {
             pairs.removeAll { $0.key.string == key }
             pairs.append(LuaValue.Pair(key, value))
@@ -41,13 +45,24 @@ private enum PluginFile {
             set(key, .array(listed + Set(names).sorted().map(LuaValue.text).filter { !listed.contains($0) }))
         }
         add(vm.hookNames + vm.functions.context.allRules.map(\.kind.rawValue), to: "hooks")
-        add(["kv.read"] + (declared["metrics"] == nil ? [] : ["metrics"]), to: "capabilities")
+        let hasMetrics = declared["metrics"] != nil || !counters.isEmpty
+        if hasMetrics { set("metrics", metrics) }
+        add(["kv.read"] + (hasMetrics ? ["metrics"] : []), to: "capabilities")
         if let described = (declared["procedures"] ?? .map([])).pairs {
             let others = vm.scriptNames(.procedure).filter { declared["procedures"]?[$0] == nil }
             set("procedures", .map(described + others.map { LuaValue.Pair($0, .map([])) }))
         }
         if declared["version"] == nil { set("version", .text(String(package.digest.suffix(64).prefix(8)))) }
         return try text(of: pairs, package)
+    }
+
+    /// `metric.NAME_total` needs no declaration, unless it has labels.
+    private static func usedCounters(in package: PluginPackage) -> [LuaValue.Pair] {
+        let tokens = LuaLexer.tokens(package.code.first?.bytes ?? []).filter { $0.kind != .text }.map(\.text)
+        let names = tokens.indices.dropFirst(2).filter { tokens[$0 - 2] == "metric" && tokens[$0 - 1] == "." }.map { tokens[$0] }
+        return Set(names.filter { $0.hasSuffix("_total") }).sorted().map {
+            LuaValue.Pair($0, .table([("type", .text("counter")), ("help", .text("Counted by \(package.name).lua."))]))
+        }
     }
 
     private static func text(of pairs: [LuaValue.Pair], _ package: PluginPackage) throws(PluginError) -> String {
@@ -64,11 +79,9 @@ private enum PluginFile {
     }
 
     /// Runs the file in a VM that has all functions. At file scope, none of them has an effect.
-    ///
-    /// - Parameter metrics: nil to stop at `declare`.
-    private static func load(_ package: PluginPackage, metrics: LuaValue?) throws(PluginError) -> PluginVM {
+    private static func load(_ package: PluginPackage, metrics: LuaValue, stopsAtDeclaration: Bool) throws(PluginError) -> PluginVM {
         let everything: [LuaValue.Pair] = [
-            .init("version", .text("0")), .init("writes", .array([.text("")])), .init("metrics", metrics ?? .map([])),
+            .init("version", .text("0")), .init("writes", .array([.text("")])), .init("metrics", metrics),
             .init("hooks", .array(Rule.Kind.allCases.map { .text($0.rawValue) })),
             .init("capabilities", .array(PluginCapability.allCases.map { .text($0.rawValue) })),
         ]
@@ -84,11 +97,11 @@ private enum PluginFile {
             binding, package: package, manifest: manifest, environment: environment, previous: nil)
         let vm = PluginVM(
             plugin, role: .events, scope: HookScope(environment: environment, storeView: nil), isCheck: true)
-        vm.functions.context.stopsAtDeclaration = metrics == nil
+        vm.functions.context.stopsAtDeclaration = stopsAtDeclaration
         do {
             try vm.load()
         } catch {
-            if metrics == nil, vm.functions.context.declaration != nil { return vm }
+            if stopsAtDeclaration, vm.functions.context.declaration != nil { return vm }
             let problem = package.code.first?.textProblem?.description
             // Lua's messages start with file and line.
             throw problem.map { Self.error(package, $0) } ?? PluginError(message: error.message)

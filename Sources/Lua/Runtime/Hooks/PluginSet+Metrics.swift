@@ -1,8 +1,42 @@
-// The host's metrics about plugins (docs/plugins/develop.md#host-metrics).
+// The metrics that plugins define, and the host's metrics about plugins (docs/plugins/develop.md#host-metrics).
 
 import MoonraftMetrics
+import OrderedCollections
 
 extension PluginSet {
+    private var declaredMetrics: [(plugin: LoadedPlugin, declaration: MetricDeclaration)] {
+        // A shadow comes after the plugins that are in force.
+        let running = plugins.filter { $0.mode != .off }
+        return (running.filter { $0.shadowOf == nil } + running.filter { $0.shadowOf != nil }).flatMap { plugin in
+            plugin.metrics.declarations.map { (plugin, $0) }
+        }
+    }
+
+    /// Bindings share a family if they declare it alike, and the label `plugin` tells their series apart. Any other use of a name
+    /// would make the whole page invalid. A shadow may differ from the version that it will replace.
+    var metricMistakes: [BindingMistake] {
+        var owners = MetricOwners(environment)
+        return declaredMetrics.compactMap { plugin, declaration in
+            let others = owners.claim(declaration, for: plugin.id).filter { $0.plugin == nil || $0.plugin != plugin.shadowOf }
+            return others.first.map { plugin.mistake("metrics.\(declaration.name)", "\($0.text); choose another name") }
+        }
+    }
+
+    /// The series of the plugins' own metrics. Those that would make the page invalid are left out: a plugin stays in force
+    /// when a new release takes its name.
+    ///
+    /// - Parameter isLeader: only the leader shows what is computed from stored keys, so a sum over the members is right.
+    package func metricFamilies(isLeader: Bool = true) -> [MetricFamily] {
+        var owners = MetricOwners(environment)
+        var families = OrderedDictionary<String, MetricFamily>()
+        for (plugin, declaration) in declaredMetrics
+        where owners.claim(declaration, for: plugin.id).allSatisfy(\.differsOnlyInBuckets) {
+            families[declaration.name, default: MetricFamily(declaration.metric)].samples +=
+                plugin.metrics.samples(of: declaration.name, isLeader: isLeader)
+        }
+        return Array(families.values)
+    }
+
     /// Families in a fixed order. A bound hook that never ran only has the series `calls`, with the value 0.
     package func hostMetricFamilies() -> [MetricFamily] {
         var calls = MetricFamily(.pluginCalls)
@@ -20,7 +54,7 @@ extension PluginSet {
                 "moonraft_plugin_shadow_differences_total",
                 "Requests that a shadow decided differently from its plugin."))
         var duration = MetricFamily(.pluginDurationSeconds)
-        duration.bounds = HookStatistics.bounds.map { Double($0) / 1e9 }
+        let bounds = HookStatistics.bounds.map { Double($0) / 1e9 }
         var memory = MetricFamily(.gauge("moonraft_plugin_vm_bytes", "Memory of the VMs of a binding."))
         var rebuilds = MetricFamily(
             .counter("moonraft_plugin_vm_rebuilds_total", "VMs discarded after exceeding a budget."))
@@ -51,13 +85,9 @@ extension PluginSet {
                 add(&switchedOff, labels, plugin.isSwitchedOff(hook) ? 1 : 0)
                 if plugin.shadowOf != nil { add(&differences, labels, statistics.differences, always: true) }
                 guard statistics.calls > 0 else { continue }
-                var running: UInt64 = 0
-                let buckets = statistics.durations.map { count in
-                    running &+= count
-                    return running
-                }
+                let sum = Double(statistics.nanoseconds) / 1e9
                 duration.samples.append(
-                    MetricSample(labels: labels, value: Double(statistics.nanoseconds) / 1e9, buckets: buckets))
+                    MetricSample(labels: labels, Histogram(bounds: bounds, counts: statistics.durations, sum: sum)))
             }
             for (hook, counts) in plugin.shared.errors {
                 for failure in HookFailure.allCases {
@@ -125,4 +155,35 @@ extension Metric {
     package static let pluginSinkErrors = counter("moonraft_plugin_sink_errors_total", "Failed writes of sinks.")
     package static let pluginHealthy = gauge(
         "moonraft_plugin_healthy", "1 while the health hook reports no problem, else 0.")
+}
+
+/// Who has which names on the page.
+private struct MetricOwners {
+    struct Conflict {
+        /// Nil for the member.
+        let plugin: String?
+        let text: String
+        /// The page stays valid then, because each series has its own bounds.
+        var differsOnlyInBuckets = false
+    }
+
+    private let ofMember: Set<String>
+    private var ofPlugins: [String: (plugin: String, declaration: MetricDeclaration)] = [:]
+
+    init(_ environment: PluginEnvironment) { ofMember = environment.extensions.metricNames }
+
+    /// Takes the names of a metric's series, unless that leads to conflicts.
+    mutating func claim(_ declaration: MetricDeclaration, for plugin: String) -> [Conflict] {
+        let names = declaration.metric.seriesNames
+        let conflicts = names.compactMap { name -> Conflict? in
+            if ofMember.contains(name) { return Conflict(plugin: nil, text: "\(name) is a metric of the member itself") }
+            guard let (owner, other) = ofPlugins[name] else { return nil }
+            let isAlike = other.name == declaration.name && other.kind == declaration.kind
+            if isAlike && other.buckets == declaration.buckets { return nil }
+            let what = isAlike ? "with other buckets" : "for the \(other.kind.rawValue) \(other.name)"
+            return Conflict(plugin: owner, text: "the plugin \"\(owner)\" has \(name) \(what)", differsOnlyInBuckets: isAlike)
+        }
+        if conflicts.isEmpty { for name in names where ofPlugins[name] == nil { ofPlugins[name] = (plugin, declaration) } }
+        return conflicts
+    }
 }

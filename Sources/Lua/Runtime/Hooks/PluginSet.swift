@@ -384,23 +384,6 @@ package final class PluginSet: Sendable {
             }
         }
     }
-
-    // MARK: - Statistics
-
-    /// Series of the plugins' own metrics, merged by name: two bindings of one package share a family.
-    package func metricFamilies() -> [MetricFamily] {
-        var families: [MetricFamily] = []
-        for plugin in plugins where plugin.mode != .off {
-            for family in plugin.metrics.families(plugin: plugin.id) {
-                if let known = families.firstIndex(where: { $0.name == family.name && $0.kind == family.kind }) {
-                    families[known].samples.append(contentsOf: family.samples)
-                } else {
-                    families.append(family)
-                }
-            }
-        }
-        return families
-    }
 }
 
 extension PluginBinding {

@@ -242,6 +242,7 @@ final class PluginVM {
         guard let handle else { throw Failure(kind: .lua, message: "no VM") }
         if LoadedPlugin.cacheable.contains(hook), scope.circumstances == nil, lookUpCache(hook) { return .accepted }
         functions.tokens.beginCall()
+        if functions.context.role == .events { scope.notes.hasRead = false }
         let isAboutRequest = object1 == MOONRAFT_HANDLE_REQ || object1 == MOONRAFT_HANDLE_REC || hook == .procedure
         let requestBytes = rule?.bytes ?? (isAboutRequest ? scope.requestBytes : 0)
         let budget = plugin.budget(hook, requestBytes: requestBytes)

@@ -12,49 +12,10 @@ package struct MetricDeclaration: Sendable, Equatable {
     /// Histogram: upper bounds, ascending; the last bucket is unbounded.
     package let buckets: [Double]
     package let maxSeries: Int
-}
+    /// Whether followers also show a gauge that is computed from stored keys.
+    package var isOnEveryMember = false
 
-/// One series of a metric as it is exposed.
-package struct MetricSample: Sendable, Equatable {
-    /// Label names and values in declared order.
-    package var labels: [(name: String, value: String)]
-    package var value: Double
-    /// Histogram: cumulative counts per bucket (the last is all), with `value` the sum.
-    package var buckets: [UInt64]
-
-    package init(labels: [(name: String, value: String)], value: Double, buckets: [UInt64] = []) {
-        self.labels = labels
-        self.value = value
-        self.buckets = buckets
-    }
-
-    package static func == (a: MetricSample, b: MetricSample) -> Bool {
-        a.value == b.value && a.buckets == b.buckets && a.labels.elementsEqual(b.labels, by: ==)
-    }
-}
-
-/// A metric with its series, ready to be exposed.
-package struct MetricFamily: Sendable, Equatable {
-    package var name: String
-    package var kind: MetricDeclaration.Kind
-    package var help: String
-    /// Histogram: upper bounds of the buckets except the last.
-    package var bounds: [Double]
-    package var samples: [MetricSample]
-
-    package init(
-        name: String, kind: MetricDeclaration.Kind, help: String, bounds: [Double] = [], samples: [MetricSample]
-    ) {
-        self.name = name
-        self.kind = kind
-        self.help = help
-        self.bounds = bounds
-        self.samples = samples
-    }
-
-    package init(_ metric: Metric, samples: [MetricSample] = []) {
-        self.init(name: metric.name, kind: metric.type, help: metric.help, samples: samples)
-    }
+    var metric: Metric { Metric(name: "moonraft_\(name)", type: kind, help: help) }
 }
 
 /// The metrics that one plugin declares, shared by the VMs of a binding.
@@ -64,11 +25,15 @@ package final class MetricRegistry: Sendable {
     package let declarations: [MetricDeclaration]
     private let tables: Mutex<[SeriesTable]>
 
-    package init(_ declarations: [MetricDeclaration]) {
+    /// The id of the binding, which is the first label of each series.
+    private let plugin: String
+
+    package init(_ declarations: [MetricDeclaration], of plugin: String) {
         self.declarations = declarations
+        self.plugin = plugin
         tables = Mutex(
             declarations.map { declaration in
-                var table = SeriesTable(declaration)
+                var table = SeriesTable(declaration, of: plugin)
                 // A metric without labels exists from the start, as 0.
                 if declaration.labels.isEmpty { _ = table.place([]) }
                 return table
@@ -100,9 +65,12 @@ package final class MetricRegistry: Sendable {
     }
 
     /// Changes one series. ``key(_:)`` makes the key.
-    func update(_ metric: Int, _ update: Update, _ value: Double, key: [UInt8]) {
-        tables.withLock { $0[metric].update(update, value, key: key) }
+    func update(_ metric: Int, _ update: Update, _ value: Double, key: [UInt8], isOfStore: Bool = false) {
+        tables.withLock { $0[metric].update(update, value, key: key, isOfStore: isOfStore) }
     }
+
+    /// One for each metric, without series.
+    var emptyTables: [SeriesTable] { declarations.map { SeriesTable($0, of: plugin) } }
 
     func remove(_ metric: Int, key: [UInt8]) { tables.withLock { $0[metric].remove(key) } }
 
@@ -134,24 +102,17 @@ package final class MetricRegistry: Sendable {
 
     /// The value of a series (histogram: its sum and count), nil when there is none.
     package func value(_ metric: Int, key: [UInt8]) -> (value: Double, count: UInt64)? {
-        tables.withLock { $0[metric][key].map { ($0.value, $0.count) } }
+        tables.withLock { $0[metric][key].map { ($0.histogram?.sum ?? $0.value, $0.histogram?.count ?? 0) } }
     }
 
-    /// All series, with the label `plugin` first; families in declared order.
-    package func families(plugin: String) -> [MetricFamily] {
-        zip(declarations, tables.withLock { $0.map(\.series) }).map { declaration, series in
-            let samples = series.map { series in
-                var running: UInt64 = 0
-                let cumulative = series.counts.map { count in
-                    running &+= count
-                    return running
-                }
-                let labels = [("plugin", plugin)] + Array(zip(declaration.labels, series.labels))
-                return MetricSample(labels: labels, value: series.value, buckets: cumulative)
-            }
-            return MetricFamily(
-                name: "moonraft_\(declaration.name)", kind: declaration.kind, help: declaration.help,
-                bounds: declaration.buckets, samples: samples)
+    /// - Parameter isLeader: if not, a gauge that is computed from stored keys has no series.
+    package func samples(of name: String, isLeader: Bool = true) -> [MetricSample] {
+        guard let metric = declarations.firstIndex(where: { $0.name == name }) else { return [] }
+        let (series, isOfStore) = tables.withLock { ($0[metric].series, $0[metric].isOfStore) }
+        guard isLeader || !isOfStore || declarations[metric].isOnEveryMember else { return [] }
+        return series.map { series in
+            series.histogram.map { MetricSample(labels: series.labels, $0) }
+                ?? MetricSample(labels: series.labels, value: series.value)
         }
     }
 }
@@ -163,22 +124,19 @@ struct SeriesTable {
     struct Series {
         /// The labels' bytes, each ended by 0xff (which UTF-8 does not contain).
         let key: [UInt8]
+        let labels: MetricSample.Labels
         var value = 0.0
-        var counts: [UInt64] = []
-        var count: UInt64 = 0
+        var histogram: Histogram?
         /// Whether `metrics_collect` has written it last. It then lasts only until the next scrape.
         var isCollected = false
         /// It takes none of the `max_series` places.
         var isOverflow = false
-
-        var labels: [String] {
-            key.split(separator: 0xFF, omittingEmptySubsequences: false).dropLast().map {
-                String(decoding: $0, as: UTF8.self)
-            }
-        }
     }
 
     private let declaration: MetricDeclaration
+    private let plugin: String
+    /// Whether a hook that runs alike on all members has set a series after it had read the store.
+    private(set) var isOfStore = false
     private(set) var series: [Series] = []
     /// How many updates went to the overflow series.
     private(set) var dropped: UInt64 = 0
@@ -188,7 +146,10 @@ struct SeriesTable {
     private var latest = 0
     private var hasOverflow = false
 
-    init(_ declaration: MetricDeclaration) { self.declaration = declaration }
+    init(_ declaration: MetricDeclaration, of plugin: String) {
+        self.declaration = declaration
+        self.plugin = plugin
+    }
 
     subscript(key: [UInt8]) -> Series? { index[key].map { series[$0] } }
 
@@ -198,18 +159,15 @@ struct SeriesTable {
     }
 
     /// - Parameter hint: where the series probably is, which saves hashing its key.
-    mutating func update(_ update: MetricRegistry.Update, _ value: Double, key: [UInt8], hint: Int? = nil) {
+    mutating func update(_ update: MetricRegistry.Update, _ value: Double, key: [UInt8], hint: Int? = nil, isOfStore: Bool = false) {
+        if isOfStore { self.isOfStore = true }
         let hint = hint ?? latest
         latest = hint < series.count && series[hint].key == key ? hint : place(key) ?? overflow()
         series[latest].isCollected = false
         switch update {
         case .add: series[latest].value += value
         case .set: series[latest].value = value
-        case .observe:
-            let bucket = declaration.buckets.firstIndex { value <= $0 } ?? declaration.buckets.count
-            series[latest].counts[bucket] &+= 1
-            series[latest].count &+= 1
-            series[latest].value += value
+        case .observe: series[latest].histogram?.observe(value)
         }
     }
 
@@ -225,16 +183,21 @@ struct SeriesTable {
     mutating func replaceCollected(with collected: SeriesTable) {
         for old in series.reversed() where old.isCollected { remove(old.key) }
         for new in collected.series {
-            update(.set, new.value, key: new.key)
+            update(.set, new.value, key: new.key, isOfStore: collected.isOfStore)
             series[latest].isCollected = true
         }
         dropped &+= collected.dropped
     }
 
     private mutating func append(_ key: [UInt8]) -> Int {
-        let buckets = declaration.kind == .histogram ? declaration.buckets.count + 1 : 0
+        let values = key.split(separator: 0xFF, omittingEmptySubsequences: false).map { String(decoding: $0, as: UTF8.self) }
+        var new = Series(key: key, labels: [("plugin", plugin)] + Array(zip(declaration.labels, values)))
+        if declaration.kind == .histogram {
+            let counts = [UInt64](repeating: 0, count: declaration.buckets.count + 1)
+            new.histogram = Histogram(bounds: declaration.buckets, counts: counts, sum: 0, native: NativeBuckets())
+        }
         index[key] = series.count
-        series.append(Series(key: key, counts: [UInt64](repeating: 0, count: buckets)))
+        series.append(new)
         return series.count - 1
     }
 

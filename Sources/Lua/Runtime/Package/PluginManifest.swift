@@ -312,7 +312,7 @@ package struct PluginManifest: Sendable {
     }
 
     private static func metric(_ name: String, _ reader: TOMLReader) throws(ConfigurationError) -> MetricDeclaration {
-        try reader.allow(["type", "help", "labels", "buckets", "max_series"])
+        try reader.allow(["type", "help", "labels", "buckets", "max_series", "every_member"])
         func fail(_ message: String) -> ConfigurationError {
             ConfigurationError(location: reader.table.location, message: "\(reader.path): \(message)")
         }
@@ -353,7 +353,7 @@ package struct PluginManifest: Sendable {
         guard (1...10_000).contains(series) else { throw reader.error("max_series", "must be 1 to 10000") }
         return MetricDeclaration(
             name: name, kind: kind, help: try reader.string("help") ?? "", labels: labels.map(\.text), buckets: buckets,
-            maxSeries: series)
+            maxSeries: series, isOnEveryMember: try reader.boolean("every_member") ?? false)
     }
 
     private static func isMetricName(_ name: String, maximum: Int) -> Bool {

@@ -116,7 +116,7 @@ import Testing
         report.note(
             Throttling(flow: Flow(client: Client(name: "user:\(number)"), requestClass: .normal), resource: .memory))
     }
-    var out = Exposition(capacity: 0)
+    var out = Exposition()
     report.writeMetrics(to: &out)
     let lines = String(decoding: out.bytes, as: UTF8.self).split(separator: "\n").filter {
         $0.hasPrefix("moonraft_client_rejections")

@@ -23,9 +23,9 @@ import Testing
             let limit = UInt64((bound * 1e9).rounded())
             #expect(total == observed.count { $0 <= limit }, "up to \(bound) s")
         }
-        #expect(histogram.counts.reduce(0, +) == observed.count)
+        #expect(histogram.counts.reduce(0, +) == observed.count && histogram.native?.count == histogram.count)
     }
     #expect(durations.decimal(method).bounds == [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10])
-    #expect(durations.doubling(method, isOK: false).isEmpty)
-    #expect(durations.doubling(MethodID(rawValue: 0), isOK: true).isEmpty)
+    #expect(durations.doubling(method, isOK: false).count == 0)
+    #expect(durations.doubling(MethodID(rawValue: 0), isOK: true).count == 0)
 }

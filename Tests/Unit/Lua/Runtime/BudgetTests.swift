@@ -158,7 +158,7 @@ import Testing
         #expect(counter.samples.map(\.value) == [2, 2, 2, 4])
         #expect(loop.set.plugins[0].metrics.dropped == 4)
         let histogram = try #require(families.first { $0.name == "moonraft_size" })
-        #expect(histogram.samples[0].buckets == [1, 6, 10] && histogram.samples[0].value == 900)
+        #expect(histogram.samples[0].histogram?.counts == [1, 5, 4] && histogram.samples[0].value == 900)
         #expect(families.first { $0.name == "moonraft_level" }?.samples[0].value == 5)
         let host = loop.set.hostMetricFamilies()
         let calls = try #require(host.first { $0.name == "moonraft_plugin_calls_total" })

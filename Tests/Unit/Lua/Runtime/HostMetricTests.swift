@@ -2,6 +2,7 @@
 // Method: a different number of each kind of event, and all series compared at once.
 
 import MoonraftRPC
+import MoonraftMetrics
 import Testing
 
 @testable import MoonraftPluginFixture
@@ -64,10 +65,10 @@ import Testing
             counters.called(.authz, nanoseconds: time, slow: false, failure: nil)
         }
         let family = try #require(set.hostMetricFamilies().first { $0.name == "moonraft_plugin_duration_seconds" })
-        #expect(family.bounds == [1e-6, 2e-6, 5e-6, 1e-5, 2.5e-5, 5e-5, 1e-4, 2.5e-4, 5e-4, 1e-3, 5e-3, 0.05])
-        let expected = MetricSample(
-            labels: [("plugin", "p"), ("hook", "authz")], value: 0.5, buckets: [1, 2, 2, 2, 2, 2, 2, 2, 2, 2, 2, 3, 4])
-        #expect(family.samples == [expected])
+        let expected = Histogram(
+            bounds: [1e-6, 2e-6, 5e-6, 1e-5, 2.5e-5, 5e-5, 1e-4, 2.5e-4, 5e-4, 1e-3, 5e-3, 0.05],
+            counts: [1, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 1], sum: 0.5)
+        #expect(family.samples.map(\.histogram) == [expected] && family.samples[0].labels.map(\.value) == ["p", "authz"])
     }
 
     @Test func theMemoryOfABindingIsThatOfItsLivingVMs() {

@@ -33,7 +33,7 @@ import Testing
         let hooks = try EventHooks(set)
         return steps.map { _ in
             hooks.run(.metricsCollect)
-            let samples = set.plugins[0].metrics.families(plugin: "p")[0].samples
+            let samples = set.metricFamilies()[0].samples
             return samples.map { "\($0.labels[1].value)=\(Int($0.value))" }.sorted().joined(separator: " ")
         }
     }
@@ -69,7 +69,7 @@ import Testing
     @Test func recordsFindTheirSeriesAfterARemoval() throws {
         let registry = MetricRegistry([
             MetricDeclaration(name: "m", kind: .counter, help: "", labels: ["l"], buckets: [], maxSeries: 9)
-        ])
+        ], of: "p")
         let keys = ["a", "b"].map { MetricRegistry.key([$0]) }
         let places = keys.compactMap { registry.place(0, key: $0) }
         registry.remove(0, key: keys[0])

@@ -25,17 +25,16 @@ struct Patient {
         for _ in 0..<duration / 2 {
             change(&self)
             seconds += 2
-            sample.metrics = Exposition.snapshot { out in
-                for (name, value) in gauges { out.write(.gauge(name, ""), value) }
-                out.sample("grpc_server_msg_received_total", labels: [("grpc_method", "Put")], puts)
-                for (plugin, count) in pluginErrors {
-                    out.sample("moonraft_plugin_errors_total", labels: [("plugin", plugin)], count)
-                }
-                for (name, all) in series {
-                    for (labels, value) in all { out.sample(name, labels: labels.map { ($0, $1) }, value) }
-                }
-                if isAudited { out.sample("moonraft_plugin_calls_total", labels: [("hook", "audit")], 1) }
+            var out = Exposition()
+            func write(_ name: String, _ labels: Exposition.Labels, _ value: Double) {
+                out.write(.gauge(name, ""), labels: labels, value)
             }
+            for (name, value) in gauges { write(name, [], value) }
+            write("grpc_server_msg_received_total", [("grpc_method", "Put")], puts)
+            for (plugin, count) in pluginErrors { write("moonraft_plugin_errors_total", [("plugin", plugin)], count) }
+            for (name, all) in series { for (labels, value) in all { write(name, labels.map { ($0, $1) }, value) } }
+            if isAudited { write("moonraft_plugin_calls_total", [("hook", "audit")], 1) }
+            sample.metrics = MetricSnapshot(out)
             record.add(sample, at: Instant.distantPast + .seconds(seconds), time: seconds)
         }
     }

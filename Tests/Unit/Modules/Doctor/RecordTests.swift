@@ -39,7 +39,7 @@ import Testing
     }
 
     @Test func aQuantileIsInterpolatedWithinItsBucket() {
-        let histogram = MetricSnapshot.Histogram(bounds: [1, 2, 4], counts: [0, 50, 50, 0], sum: 200)
+        let histogram = Histogram(bounds: [1, 2, 4], counts: [0, 50, 50, 0], sum: 200)
         #expect(histogram.quantile(0.75) == 3)
         #expect(histogram.count(above: 2) == 50)
     }

@@ -28,8 +28,7 @@ import Testing
 
 @Test func labelsAndNumbersArePrintedAsTheFormatSays() {
     var exposition = Exposition()
-    exposition.family("c", .counter, "a\nb\\c")
-    exposition.sample("c", labels: [("k", "a\"b\\c\nd")], 3)
+    exposition.write(.counter("c", "a\nb\\c"), labels: [("k", "a\"b\\c\nd")], 3)
     #expect(exposition.text == "# HELP c a\\nb\\\\c\n# TYPE c counter\nc{k=\"a\\\"b\\\\c\\nd\"} 3\n")
     #expect(Exposition.number(1.5) == "1.5")
     #expect(Exposition.number(.infinity) == "+Inf")
