@@ -74,9 +74,10 @@ package struct CallDurations: Sendable {
     /// The histogram with etcd's buckets.
     package func doubling(_ method: MethodID, isOK: Bool) -> Histogram {
         let row = row(method, isOK: isOK)
+        let bounds: [Double] = (0..<Self.bucketCount - 1).map { Double(1 << $0) / 1000 }
+        let counts: [UInt64] = (0..<Self.bucketCount).map { (bucket: Int) in row[bucket * 2] &+ row[bucket * 2 + 1] }
         return Histogram(
-            bounds: (0..<Self.bucketCount - 1).map { Double(1 << $0) / 1000 },
-            counts: (0..<Self.bucketCount).map { row[$0 * 2] &+ row[$0 * 2 + 1] },
+            bounds: bounds, counts: counts,
             sum: Double(row[Self.rowWidth - 1]) / 1e9, native: scale.buckets(nativeRow(method, isOK: isOK)))
     }
 

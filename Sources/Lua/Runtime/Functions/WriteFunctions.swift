@@ -85,7 +85,8 @@ enum WriteFunctions {
     private static func earlierPut(replacedBy op: PluginOp, in notes: inout HookNotes) -> Int? {
         guard op.kind == .put else { return nil }
         notes.addedIndex.update(notes.added[...])
-        let last = notes.addedIndex.entries(of: op.key).lazy.map(\.position).last { notes.added[$0].interval.contains(op.key) }
+        let positions = notes.addedIndex.entries(of: op.key).lazy.map(\.position)
+        let last = positions.last { notes.added[$0].interval.contains(op.key) }
         return last.flatMap { notes.added[$0].kind == .put ? $0 : nil }
     }
 
