@@ -94,7 +94,7 @@ struct WebhookRequest {
         }
         for header in payload.headers + target.headers { headers[header.name.lowercased()] = header.value }
         if compressed != nil { headers["content-encoding"] = "gzip" }
-        if let key = Self.key(target.signingKey) { sign(payload.body, key, seconds) }
+        if let secret = target.signingKey { sign(payload.body, secret, seconds) }
     }
 
     /// libcurl sends what it gets, so a line break would begin another header.
@@ -120,19 +120,23 @@ struct WebhookRequest {
     }
 
     /// Follows the Standard Webhooks specification. The same content has the same id, so the receiver can drop duplicates.
-    private mutating func sign(_ content: [UInt8], _ key: HMACKey, _ seconds: Int) {
+    private mutating func sign(_ content: [UInt8], _ secret: [UInt8], _ seconds: Int) {
         let id = "msg_" + Hex.encode(HashFunction.sha256.hash(content).bytes.prefix(16))
         headers["webhook-id"] = id
         headers["webhook-timestamp"] = "\(seconds)"
-        headers["webhook-signature"] = "v1," + Base64.encode(key.code(Array("\(id).\(seconds).".utf8) + content).bytes)
+        let signed = Array("\(id).\(seconds).".utf8) + content
+        let codes = Self.keys(secret).map { "v1," + Base64.encode(HMACKey(.sha256, $0).code(signed).bytes) }
+        headers["webhook-signature"] = codes.joined(separator: " ")
     }
 
-    /// A secret in the form `whsec_BASE64` is decoded from Base64.
-    private static func key(_ secret: [UInt8]?) -> HMACKey? {
-        guard let secret else { return nil }
+    /// The libraries decode a secret that they get as text, and take bytes as they are. Without the prefix, a secret in
+    /// Base64 can mean either key. A receiver accepts a request if one of its signatures is right.
+    private static func keys(_ secret: [UInt8]) -> [[UInt8]] {
         let prefix = Array("whsec_".utf8)
-        let text = Array(secret.dropFirst(prefix.count))
-        let decoded = secret.starts(with: prefix) ? Base64.decode(text) : nil
-        return HMACKey(.sha256, decoded ?? secret)
+        let hasPrefix = secret.starts(with: prefix)
+        // `openssl rand -base64` breaks long lines.
+        let text = secret.dropFirst(hasPrefix ? prefix.count : 0).filter { !"\r\n".utf8.contains($0) }
+        guard let decoded = Base64.decode(text) else { return [secret] }
+        return hasPrefix ? [decoded] : [secret, decoded]
     }
 }

@@ -162,15 +162,19 @@ import Testing
             ])
     }
 
-    @Test func aPlainSecretSignsAsItIsAndTheIdFollowsTheBody() throws {
-        let secret = Array("secretAAAA".utf8)
+    @Test(arguments: [
+        ("not-base64", ["not-base64"]), ("whsec_a2V5cw==", ["keys"]), ("a2V5cw==", ["a2V5cw==", "keys"]),
+        ("a2V5cw", ["a2V5cw", "keys"]), ("a2V5\ncw==", ["a2V5\ncw==", "keys"]),
+    ])
+    func eachKeyThatASecretCanMeanSignsAndTheIdFollowsTheBody(secret: String, keys: [String]) throws {
         var target = WebhookTarget(url: try HTTPURL("http://h"))
-        target.signingKey = secret
+        target.signingKey = Array(secret.utf8)
         let headers = try WebhookRequest(ExportBatch(bytes: Array("1\n".utf8), count: 1), target, seconds: 5).headers
         let id = "msg_" + Hex.encode(HashFunction.sha256.hash(Array("[1]".utf8)).bytes.prefix(16))
         #expect(headers["webhook-id"] == id)
-        let code = Base64.encode(HMACKey(.sha256, secret).code(Array("\(id).5.[1]".utf8)).bytes)
-        #expect(headers["webhook-signature"] == "v1,\(code)")
+        let signed = Array("\(id).5.[1]".utf8)
+        let codes = keys.map { "v1," + Base64.encode(HMACKey(.sha256, Array($0.utf8)).code(signed).bytes) }
+        #expect(headers["webhook-signature"] == codes.joined(separator: " "))
     }
 
     @Test func addressesHaveTheirStandardPorts() throws {
