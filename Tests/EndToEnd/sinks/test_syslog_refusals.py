@@ -9,7 +9,7 @@ import socket
 import ssl
 import subprocess
 import time
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 import pytest
 
@@ -82,6 +82,28 @@ def test_a_late_refusal_in_tls_1_3_delivers_nothing(tmp_path, binary):
         context.load_verify_locations(authority.path("ca.crt"))
         with context.wrap_socket(server.accept()[0], server_side=True) as connection:
             assert re.fullmatch(r'<\d+>1 .*"/key/0".*\}\n', connection.makefile().readline())
+
+
+@pytest.mark.parametrize("says_goodbye", [False, True])
+def test_a_server_without_session_tickets_that_closes_idle_connections_gets_each_record_once(tmp_path, binary, says_goodbye):
+    authority = Authority(tmp_path / "tls")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(*authority.server())
+    context.num_tickets = 0
+    with socket.create_server(("127.0.0.1", 0)) as server, sending(tmp_path, authority, server.getsockname()[1], "newline") as member:
+        for number in range(2):
+            put(member, [number])
+            with context.wrap_socket(server.accept()[0], server_side=True) as connection:
+                connection.settimeout(2)
+                received = b""
+                with suppress(TimeoutError):
+                    while data := connection.recv(65536):
+                        received += data
+                if says_goodbye:
+                    with suppress(OSError):
+                        connection.unwrap()
+            assert re.findall(rb'"/key/(\d+)"', received) == [b"%d" % number]
+        eventually(lambda: sink(member, "delivered_total") == 2)
 
 
 @pytest.mark.long

@@ -9,6 +9,7 @@ import NIOCore
 ///
 /// Syslog has no acknowledgements. A message counts as received when the peer's TCP stack has acknowledged its bytes.
 /// The stack also does that on a connection that the server is about to refuse, so a new connection first waits for a refusal.
+/// In TLS 1.3 that can come late. A server may not keep an idle connection for so long, so the rest of that wait follows the batch.
 final class SyslogStream: ExportTransport {
     /// How often the socket is polled for unacknowledged bytes.
     private static let checkInterval = TimeAmount.milliseconds(5)
@@ -23,6 +24,8 @@ final class SyslogStream: ExportTransport {
     private var connection: SyslogConnection?
     private var work: (number: Int, count: Int, timer: Scheduled<Void>, done: (ExportOutcome) -> Void)?
     private var number = 0
+    /// The batch that the peer has acknowledged.
+    private var acknowledged = 0
     private var nextCheck = NIODeadline.distantPast
     /// For a batch, including its connection.
     private var timeout: TimeAmount
@@ -66,7 +69,11 @@ final class SyslogStream: ExportTransport {
     private func connect(writing frames: ByteBuffer, _ number: Int) {
         let connection = SyslogConnection()
         connection.certificates = dialer.certificates
-        connection.closed = { [self] reason in fail(self.number, reason) }
+        connection.closed = { [self] problem in
+            // A server that refuses sends an alert, or resets the connection because it has not read the batch.
+            if problem == nil, let work, work.number == acknowledged { finish(.received(work.count)) }
+            fail(self.number, problem ?? "the server closed the connection")
+        }
         dialer.connect(host, port, isSecure: isSecure) { [connection] }.assumeIsolated().whenComplete { [self] result in
             guard work?.number == number else { return connection.close() }
             switch result {
@@ -104,12 +111,13 @@ final class SyslogStream: ExportTransport {
     ) {
         guard connection.isOpen else { return }
         let now = dialer.loop.now
-        let tls = connection.tls
-        let start = handshakeEnd ?? (tls?.isOpen == false ? nil : now)
+        let start = handshakeEnd ?? (connection.tls?.isOpen == false ? nil : now)
         // The other half of the timeout is for the batch.
         let longest = TimeAmount.nanoseconds(timeout.nanoseconds / 2)
-        let wait = tls?.isConfirmed == false ? longest : min(Self.refusalTime, longest)
-        if let start, now >= start + wait { return body() }
+        if let start, now >= start + min(Self.refusalTime, longest) {
+            connection.latestRefusal = start + longest
+            return body()
+        }
         dialer.loop.assumeIsolated().scheduleTask(in: Self.checkInterval) { [self] in
             whenAccepted(connection, handshakeEnd: start, body)
         }
@@ -119,10 +127,12 @@ final class SyslogStream: ExportTransport {
         connection.write(frames) { [self] in confirm(number) }
     }
 
-    /// Waits until the peer has acknowledged everything.
+    /// Waits until the peer has acknowledged everything, and can no longer refuse the connection.
     private func confirm(_ number: Int) {
         guard work?.number == number, let connection else { return }
-        guard connection.isAcknowledged else {
+        if connection.isAcknowledged { acknowledged = number }
+        let mayRefuse = connection.tls?.isConfirmed == false && dialer.loop.now < connection.latestRefusal
+        guard acknowledged == number, !mayRefuse else {
             dialer.loop.assumeIsolated().scheduleTask(in: Self.checkInterval) { [self] in confirm(number) }
             return
         }
@@ -151,7 +161,8 @@ final class SyslogConnection: ChannelInboundHandler {
     private var context: ChannelHandlerContext?
     private var problem: String?
     private(set) var isOpen = true
-    var closed: ((String) -> Void)?
+    var closed: ((_ problem: String?) -> Void)?
+    var latestRefusal = NIODeadline.distantPast
     var certificates: TLSContext?
 
     var address: SocketAddress? { context?.remoteAddress }
@@ -194,6 +205,6 @@ final class SyslogConnection: ChannelInboundHandler {
         isOpen = false
         let closed = closed
         self.closed = nil
-        closed?(problem ?? "the server closed the connection")
+        closed?(problem)
     }
 }
