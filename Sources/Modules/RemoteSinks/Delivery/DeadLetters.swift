@@ -66,12 +66,19 @@ final class DeadLetters: Sendable {
         }
     }
 
-    func count() throws(SinkError) -> UInt64 {
-        var count: UInt64 = 0
+    /// The letters that cannot be read in time are estimated from their size, because the status of a sink must not time out.
+    func count(within time: Duration = .seconds(1)) throws(SinkError) -> UInt64 {
+        let deadline = ContinuousClock.now + time
+        var count = 0
+        var bytes = 0
+        var isLate: Bool { bytes > 0 && ContinuousClock.now >= deadline }
         for file in RotatedFiles.all(of: currentFile) {
-            try Self.read(file) { batch in batch.forEach { _ in count += 1 } }
+            try Self.read(file, until: { isLate }) { batch in
+                batch.forEach { _ in count += 1 }
+                bytes += batch.bytes.count
+            }
         }
-        return count
+        return UInt64(isLate ? max(count, Int(Double(count) * Double(storedBytes) / Double(bytes))) : count)
     }
 
     /// The newest letters, oldest first.
@@ -122,7 +129,9 @@ final class DeadLetters: Sendable {
     }
 
     /// Passes on the whole lines of a file, uncounted. A file that does not exist has none.
-    private static func read(_ file: String, _ body: (ExportBatch) throws(SinkError) -> Void) throws(SinkError) {
+    private static func read(
+        _ file: String, until isLate: () -> Bool = { false }, _ body: (ExportBatch) throws(SinkError) -> Void
+    ) throws(SinkError) {
         if access(file, F_OK) != 0 && errno == ENOENT { return }
         var reader: LineReader?
         func next() throws(SinkError) -> UnsafeRawBufferPointer? {
@@ -133,7 +142,7 @@ final class DeadLetters: Sendable {
                 throw SinkError("\(file): \(error.message)")
             }
         }
-        while let lines = try next() { try body(ExportBatch(bytes: Array(lines))) }
+        while !isLate(), let lines = try next() { try body(ExportBatch(bytes: Array(lines))) }
         // An editor may omit the last newline. A line that a crash has cut short is not JSON, and its record is sent again.
         if let rest = reader?.unfinished, rest.withUnsafeBytes({ JSONValue.isValid($0) }) {
             try body(ExportBatch(bytes: rest + [0x0A]))

@@ -94,6 +94,18 @@ import Testing
         try letters.write(batch, reason: "")
     }
 
+    @Test func deadLettersThatCannotBeCountedInTimeAreEstimated() throws {
+        let letters = DeadLetters(directory: directory, path: "many.jsonl")
+        // A megabyte of long lines, and as many bytes of shorter ones.
+        for (count, length) in [(110, 10_000), (220, 5_000)] {
+            var batch = ExportBatch()
+            for _ in 0..<count { batch.append(line: [UInt8](repeating: 0x78, count: length)) }
+            try letters.write(batch, reason: "")
+        }
+        #expect(try letters.count(within: .seconds(600)) == 330)
+        #expect(try (215...225).contains(letters.count(within: .zero)))
+    }
+
     @Test func onlyTheRejectedLineBecomesADeadLetter() async throws {
         try write(["a", "b"])
         let steps: [(String, ExportOutcome)] = [
