@@ -49,6 +49,14 @@ package enum SinkFormat: Sendable {
         return nil
     }
 
+    /// A string of CloudEvents has neither control characters nor Unicode's noncharacters.
+    private static func isAllowedInAttribute(_ scalar: Unicode.Scalar) -> Bool {
+        switch scalar.value {
+        case 0..<0x20, 0x7F...0x9F, 0xFDD0...0xFDEF: false
+        default: scalar.value & 0xFFFE != 0xFFFE
+        }
+    }
+
     private static func addEvent(
         _ line: UnsafeRawBufferPointer, _ attributes: LineAttributes, _ source: String, to out: TextBuffer,
         _ isJSON: Bool
@@ -66,7 +74,7 @@ package enum SinkFormat: Sendable {
         out.add(json: attributes.source ?? source)
         out.add(",\"type\":")
         out.add(json: attributes.type ?? "moonraft.line")
-        if let subject = attributes.subject, !subject.isEmpty {
+        if let subject = attributes.subject, !subject.isEmpty, subject.unicodeScalars.allSatisfy(isAllowedInAttribute) {
             out.add(",\"subject\":")
             out.add(json: subject)
         }
@@ -180,4 +188,6 @@ package enum RecordVerdict: Sendable, Equatable {
     case retry(String)
     /// The record becomes a dead letter, provided that the receiver accepts others.
     case rejected(String)
+    /// The record becomes a dead letter at once. The receiver is up, and another attempt would be useless or a duplicate.
+    case abandoned(String)
 }

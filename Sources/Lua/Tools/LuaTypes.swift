@@ -188,7 +188,7 @@ package enum LuaTypes {
         ---@alias moonraft.metric_rule {value: "operations"|"written_bytes"|"seconds", labels: ("prefix"|"kind"|"result"|"rpc"|"stage")[]?, prefixes: string[]?, except: moonraft.rpc[]?}
         ---@alias moonraft.format_record {id: string, time: string, microseconds: integer, json: string, event: string}
         ---@alias moonraft.response {status: integer, body: string}
-        ---@alias moonraft.verdict "accepted"|"retry"|"rejected"
+        ---@alias moonraft.verdict "accepted"|"retry"|"rejected"|"abandoned"
         ---@alias moonraft.level "none"|"metadata"|"keys"|"keys+hash"|"full"
         ---@alias moonraft.record_rule {level: moonraft.level, rpcs: moonraft.rpc[]?, prefixes: string[]?, users: string[]?, roles: string[]?, denied: boolean?}
         ---@alias moonraft.record_options {level: moonraft.level?, rules: moonraft.record_rule[]?, hash_key: moonraft.secret?, key_hash: string[]?, extra: table?, max_bytes: integer?}

@@ -42,6 +42,22 @@ def test_an_outage_loses_nothing_and_a_rejected_change_leaves_a_gap(tmp_path, bi
         member.stop()
 
 
+def test_a_rejected_gap_is_repeated_after_a_restart(tmp_path, binary):
+    with Webhook() as hook:
+        hook.answer = lambda request: 413 if len(request.body) > 100_000 else 400 if b"moonraft.gap" in request.body else 204
+        member = started(tmp_path, url=hook.url)
+        revision = put(member, "/config/large", b"x" * 100_000)
+        put(member, "/config/a")
+        eventually(lambda: "/config/a" in hook.keys(), 20)
+        put(member, "/config/b")
+        eventually(lambda: "/config/b" in hook.keys(), 20)
+        member.terminate()
+        hook.answer = lambda request: 413 if len(request.body) > 100_000 else 204
+        member.start()
+        eventually(lambda: [gap["from"] for gap in gaps(hook)] == [revision], 20)
+        member.stop()
+
+
 @pytest.mark.parametrize("flags", [[], pytest.param(["--bump-revision", "0"], marks=pytest.mark.long)])
 def test_a_restore_is_one_gap_even_if_the_receiver_is_away_at_first(tmp_path, binary, flags):
     old, backup = Server(tmp_path).start(), tmp_path / "backup.db"

@@ -55,6 +55,16 @@ test("bytes that are no text are sent as base64", function(t)
   t.equal(event.subject, nil)
 end)
 
+test("a key that CloudEvents does not allow as a string is no subject", function(t)
+  for ending, is_allowed in pairs{ ["\0"] = false, ["\n"] = false, ["\127"] = false, ["\u{9F}"] = false, ["\u{FDD0}"] = false,
+                                   ["\u{1FFFF}"] = false, [" \u{A0}\u{1F319}"] = true } do
+    local p, key = feed(t), "/config/" .. ending
+    p:on_event{ put(key, "a", 7) }
+    local event = events(p)[1]
+    t.equal({ event.data.key, event.subject }, { key, is_allowed and key or nil })
+  end
+end)
+
 test("values can stay at home", function(t)
   local p = feed(t, { url = URL, values = false })
   p:on_event{ put("/config/a", "hidden", 7) }

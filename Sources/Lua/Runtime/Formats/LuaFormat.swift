@@ -104,7 +104,8 @@ final class LuaFormat: BatchFormat {
             case "accepted": result.append(.accepted)
             case "retry": result.append(.retry(reason))
             case "rejected": result.append(.rejected(reason))
-            default: throw HostError(#"a verdict is "accepted", "retry" or "rejected""#)
+            case "abandoned": result.append(.abandoned(reason))
+            default: throw HostError(#"a verdict is "accepted", "retry", "rejected" or "abandoned""#)
             }
         }
         return result

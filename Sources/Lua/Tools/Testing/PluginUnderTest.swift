@@ -395,6 +395,7 @@ extension PluginUnderTest {
         case .accepted: ("accepted", .null)
         case .retry(let reason): ("retry", .text(reason))
         case .rejected(let reason): ("rejected", .text(reason))
+        case .abandoned(let reason): ("abandoned", .text(reason))
         }
     }
 

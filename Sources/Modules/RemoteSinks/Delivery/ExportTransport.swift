@@ -8,7 +8,7 @@ import NIOPosix
 enum ExportOutcome: Sendable, Equatable {
     /// The receiver has the first lines.
     case received(Int)
-    /// The receiver has some of the lines. There is one verdict for each line.
+    /// Some of the lines are accepted or abandoned. There is one verdict for each line.
     case mixed([RecordVerdict], after: Double?)
     /// The receiver is reachable, but rejects at least one of these lines, and has none of them.
     case rejected(String)

@@ -11,6 +11,8 @@ struct ExportWindow {
     static let maxBytes = 16 << 20
     /// A longer record that is too large for the receiver needs no probe. A few of them fill the backlog of a feed.
     static let maxOrdinaryBytes = 64 << 10
+    /// A notice that is still rejected after so many repeats becomes a dead letter, because it holds back its feed's position.
+    static let maxNoticeRepeats = 8
 
     /// A batch, with the numbers of its records.
     struct Attempt {
@@ -23,6 +25,9 @@ struct ExportWindow {
         let explanation: String
         fileprivate let reason: GapNotice.Reason
         fileprivate(set) var records = Attempt()
+
+        /// Without notices, which were never in the backlog.
+        var count: Int { records.numbers.count }
     }
 
     private struct Record {
@@ -44,9 +49,9 @@ struct ExportWindow {
     private var search = RejectionSearch()
     /// A change that was accepted ahead of its turn.
     private var earlyChange: Int?
-    /// Notices that the receiver has rejected. That may have been an outage, so they are due once more after it has
+    /// Notices that the receiver has rejected. That may have been an outage, so they are due again whenever it has
     /// accepted a record.
-    private var rejectedNotice: (notice: GapNotice, isDue: Bool)?
+    private var rejectedNotice: (notice: GapNotice, isDue: Bool, repeats: Int)?
     /// How much of the backlog is here.
     private(set) var bytes = 0
     /// Settle them before the next attempt.
@@ -64,7 +69,7 @@ struct ExportWindow {
     }
 
     /// Whether the receiver has yet to hear of records that have left the backlog.
-    var owesNotice: Bool { records.first?.notice != nil }
+    var owesNotice: Bool { records.first?.notice != nil || rejectedNotice != nil || losses.contains { $0.count == 0 } }
 
     /// Another receiver may judge differently.
     mutating func forgetRejections() { search = RejectionSearch() }
@@ -117,7 +122,8 @@ struct ExportWindow {
     mutating func note(_ outcome: ExportOutcome, of attempt: Attempt) -> Bool {
         guard let last = attempt.numbers.last else {
             switch outcome {
-            case .received, .rejected, .tooLarge: rejectedNotice = nil
+            case .received: rejectedNotice = nil
+            case .rejected, .tooLarge, .mixed: noticeWasRejectedAgain()
             default: break
             }
             return false
@@ -131,6 +137,7 @@ struct ExportWindow {
             for (number, verdict) in pairs {
                 if verdict == .accepted { accept(number) }
                 if case .rejected(let explanation) = verdict, acceptsRecords { lose(number, .rejected, explanation) }
+                if case .abandoned(let explanation) = verdict { abandon(number, explanation) }
             }
         case .rejected where attempt.numbers.count > 1: search.batchWasRejected(through: last)
         case .tooLarge where attempt.numbers.count > 1: break
@@ -165,6 +172,23 @@ struct ExportWindow {
         search.wasAccepted(number)
     }
 
+    private mutating func abandon(_ number: Int, _ explanation: String) {
+        if search.isProbeDue { _ = search.probeWasRejected(among: unsettled - 1) }
+        // A repeated probe was accepted before.
+        if !self[number].isSettled { lose(number, .rejected, explanation) }
+    }
+
+    private mutating func noticeWasRejectedAgain() {
+        guard let (notice, _, repeats) = rejectedNotice.take() else { return }
+        if repeats + 1 < Self.maxNoticeRepeats {
+            rejectedNotice = (notice, false, repeats + 1)
+        } else {
+            var loss = Loss(explanation: "the receiver rejects this gap", reason: .rejected)
+            loss.records.batch.append(line: notice.line)
+            losses.append(loss)
+        }
+    }
+
     /// Repeats it if changes before it still wait.
     private mutating func forgetEarlyChange() {
         if let early = earlyChange.take(), unsettledNumbers.contains(where: { $0 < early }) { repeatInTurn(early) }
@@ -190,7 +214,11 @@ struct ExportWindow {
         search.recordWasLost()
         if let notice = self[number].notice {
             // The change itself is among the dead letters already.
-            if rejectedNotice == nil { rejectedNotice = (notice, false) } else { rejectedNotice?.notice.merge(notice) }
+            if rejectedNotice == nil {
+                rejectedNotice = (notice, false, 0)
+            } else {
+                rejectedNotice?.notice.merge(notice)
+            }
             return settle(number)
         }
         guard let line = self[number].line else { preconditionFailure("record \(number) has no line and no notice") }

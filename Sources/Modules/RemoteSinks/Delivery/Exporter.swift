@@ -242,7 +242,7 @@ final class Exporter: @unchecked Sendable {
                 return false
             }
             delivery.update {
-                $0.deadLetters += UInt64(batch.count)
+                $0.deadLetters += UInt64(loss.count)
                 noteProblem(in: &$0)
             }
             if let dropped = lines.take(now: now) {

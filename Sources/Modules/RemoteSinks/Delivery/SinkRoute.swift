@@ -36,7 +36,8 @@ struct SinkRoute: Sendable {
             let timer = loop.scheduleTask(in: TimeAmount(timeout)) { promise.succeed(silence) }
             transport.send(batch) { outcome in
                 let isAccepted = outcome == .received(1)
-                let response = isAccepted ? transport.receipt : outcome.problem ?? "the receiver is busy"
+                let response =
+                    if case .busy = outcome { "the receiver is busy" } else { outcome.problem ?? transport.receipt }
                 let result = SinkTestResult(isAccepted: isAccepted, response: response)
                 // The transport must not be closed from within its own call.
                 loop.execute { promise.succeed(result) }

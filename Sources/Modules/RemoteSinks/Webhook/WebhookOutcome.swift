@@ -45,7 +45,7 @@ extension ExportOutcome {
         let mixed = ExportOutcome.mixed(verdicts, after: retryAfter)
         if verdicts.allSatisfy({ $0 == .accepted }) {
             self = .received(verdicts.count)
-        } else if verdicts.contains(.accepted) {
+        } else if verdicts.contains(where: \.isFinal) {
             self = mixed
         } else if let reason = mixed.problem {
             self = status == 429 ? .throttled(reason, after: retryAfter) : .failed(reason, after: retryAfter)
@@ -53,6 +53,16 @@ extension ExportOutcome {
             self = status == 413 ? .tooLarge(reason) : .rejected(reason)
         } else {
             preconditionFailure("the verdicts \(verdicts) have no outcome")
+        }
+    }
+}
+
+extension RecordVerdict {
+    /// Whether it holds whatever happens to the other records.
+    fileprivate var isFinal: Bool {
+        switch self {
+        case .accepted, .abandoned: true
+        case .retry, .rejected: false
         }
     }
 }
@@ -105,6 +115,7 @@ struct ReceiverText {
         case .accepted: .accepted
         case .retry(let text): .retry(clean(Array(text.utf8)))
         case .rejected(let text): .rejected(clean(Array(text.utf8)))
+        case .abandoned(let text): .abandoned(clean(Array(text.utf8)))
         }
     }
 }

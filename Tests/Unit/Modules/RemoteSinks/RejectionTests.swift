@@ -156,11 +156,11 @@ import Testing
             }
             var sink = Sink(all, batch: 8, isFeed: isFeed)
             var accepted: [String] = []
-            let choices: [RecordVerdict] = [.accepted, .retry("later"), .rejected("no")]
+            let choices: [RecordVerdict] = [.accepted, .retry("later"), .rejected("no"), .abandoned("never")]
             for _ in 0..<8 {
                 sink.run(random(below: 60)) { _ in .rejected("no") }
                 sink.run(1 + random(below: 3)) { lines in
-                    let verdicts = lines.map { _ in choices[random(below: 3)] }
+                    let verdicts = lines.map { _ in choices[random(below: choices.count)] }
                     accepted += zip(lines, verdicts).filter { $1 == .accepted }.map(\.0)
                     return ExportOutcome(verdicts, status: 200, retryAfter: nil)
                 }
@@ -196,12 +196,31 @@ import Testing
         #expect(sink.received == ["b"] && sink.dead == ["c"] && sink.window.bytes == 0)
     }
 
-    @Test(arguments: [false, true])
-    func aFeedMarksTheGapUnlessThatIsRejectedToo(rejectsGaps: Bool) {
+    @Test func moreAbandonedRecordsThanTheWindowHoldsAreSentOnceAndBlockNothing() {
+        let old = (0...ExportWindow.maxRecords).map(String.init)
+        var sink = Sink(old)
+        sink.run(41) { ExportOutcome($0.map { _ in .abandoned("too old") }, status: 400, retryAfter: nil) }
+        #expect(sink.dead == old && sink.window.bytes == 0 && sink.pace.problem == nil)
+    }
+
+    @Test func aFeedMarksTheGap() {
         var sink = Sink([change(1), change(2)], isFeed: true)
-        sink.run(20, rejecting([change(1)] + (rejectsGaps ? [gap(1, 1)] : [])))
-        #expect(sink.received == [change(2)] + (rejectsGaps ? [] : [gap(1, 1)]))
-        #expect(sink.dead == [change(1)] && !sink.window.owesNotice)
+        sink.run(20, rejecting([change(1)]))
+        #expect(sink.received == [change(2), gap(1, 1)] && sink.dead == [change(1)] && !sink.window.owesNotice)
+    }
+
+    /// A feed keeps its position while a notice is owed, so a restart or the next leader finds the gap again.
+    @Test(arguments: 0...ExportWindow.maxNoticeRepeats)
+    func aRejectedGapIsOwedUntilItArrivesOrIsADeadLetter(rejectedRepeats: Int) {
+        var sink = Sink([change(1), change(2)], isFeed: true)
+        sink.run(20, rejecting([change(1), gap(1, 1)]))
+        for round in 0...rejectedRepeats {
+            #expect(sink.window.owesNotice == (round < ExportWindow.maxNoticeRepeats))
+            sink.add([change(3 + round)])
+            sink.run(20, rejecting(round < rejectedRepeats ? [gap(1, 1)] : []))
+        }
+        let holder = rejectedRepeats < ExportWindow.maxNoticeRepeats ? sink.received : sink.dead
+        #expect(holder.last == gap(1, 1) && !sink.window.owesNotice && sink.window.bytes == 0)
     }
 
     @Test func aFeedEndsInOrderAfterGivingUpBeforeAnAcceptedProbe() {
