@@ -1,4 +1,4 @@
--- The requests of each bundled format, and what it makes of responses.
+-- The requests of each bundled format. The responses are in responses_test.lua.
 local TIME = "2023-11-14T22:13:20.250000Z"
 
 -- A feed that has three changes to send.
@@ -14,8 +14,6 @@ local function lines(p)
   return result
 end
 
-local function judge(p, status, body) return p:judge("webhook", { status = status, body = json.encode(body) }) end
-
 test("json sends an array, or a single record without one", function(t)
   local records = { { json = "1" } }
   local plain = require("moonraft.formats.json")
@@ -26,12 +24,6 @@ end)
 test("jsonl adds the id and the time to each change", function(t)
   local sent = lines(feed(t, "jsonl"))
   t.equal({ #sent, sent[3].key, sent[3].value, sent[3].timestamp, #sent[3].record_id }, { 3, "/3", 'a"\n', TIME, 32 })
-end)
-
-test("jsonl tells a row that ClickHouse cannot read from a failure of the server", function(t)
-  local p = feed(t, "jsonl")
-  t.equal(judge(p, 500, "Cannot parse input: (at row 1)")[1], "rejected")
-  t.equal(judge(p, 500, "Too many parts"), nil)
 end)
 
 test("a document is an object, whatever its line", function(t)
@@ -48,25 +40,11 @@ test("elasticsearch creates each document under its id", function(t)
   t.matches(p:encode("webhook"), "\n$")
 end)
 
-test("elasticsearch reads the result of each document", function(t)
-  local p = feed(t, "elasticsearch")
-  local function item(status) return { create = { status = status, error = { reason = "because" } } } end
-  local verdicts, reasons = judge(p, 200, { errors = true, items = { item(409), item(400), item(429) } })
-  t.equal(verdicts, { "accepted", "rejected", "retry" })
-  t.contains(reasons[2], "because")
-  t.equal(judge(p, 200, { errors = false })[3], "accepted")
-  t.equal(judge(p, 200, { errors = true })[3], "retry")
-  t.equal(judge(p, 200, "a login page")[3], "retry")
-  t.equal(judge(p, 413, "too large"), nil)
-end)
-
 test("loki gets a stream for each member, and nanoseconds as text", function(t)
   local p = feed(t, "loki", { site = "fra" })
   local stream = lines(p)[1].streams[1]
   t.equal(stream.stream, { service_name = "moonraft", plugin = "change-feed", member = "default", site = "fra" })
   t.equal({ stream.values[3][1], json.decode(stream.values[3][2]).key }, { "1700000000250000000", "/3" })
-  t.equal(judge(p, 204, ""), nil)
-  t.equal(judge(p, 260, "blocked")[1], "retry")
 end)
 
 test("records that are too far behind for loki go to a stream for their hour", function(t)
@@ -76,7 +54,6 @@ test("records that are too far behind for loki go to a stream for their hour", f
     local verdicts = p:judge("webhook", { status = 400, body = body })
     return { verdicts and verdicts[1] or "by status", lines(p)[1].streams[1].stream.late }
   end
-  t.equal(judge(p, 400, "line too long"), nil)
   t.equal(answer("2023-11-14T22:13:19Z"), { "retry" })
   -- The limit is rounded down.
   t.equal(answer("2023-11-14T22:13:20Z"), { "retry", "2023-11-14T22" })
@@ -93,22 +70,17 @@ test("a format can send the record as a string", function(t)
   t.raises(function() feed(t, "jsonl", { record = "text" }) end, '"object" or "string"')
 end)
 
-test("splunk has the events only if it says so", function(t)
+test("splunk gets its options with each event", function(t)
   local p = feed(t, "splunk", { index = "changes" })
   local event = lines(p)[3]
   t.equal({ event.index, event.time, event.event.key, #event.fields.record_id }, { "changes", 1700000000.25, "/3", 32 })
-  t.equal(judge(p, 200, { code = 0 }), nil)
-  t.equal(judge(p, 200, "a login page")[1], "retry")
-  t.equal(judge(p, 400, { code = 6, ["invalid-event-number"] = 1 }), nil)
 end)
 
-test("otlp does not take a partial success for a success", function(t)
+test("otlp gets its options as attributes of the resource", function(t)
   local p = feed(t, "otlp", { site = "fra" })
   local logs = lines(p)[1].resourceLogs[1]
   t.equal(logs.resource.attributes[3], { key = "site", value = { stringValue = "fra" } })
   t.equal(json.decode(logs.scopeLogs[1].logRecords[3].body.stringValue).key, "/3")
-  t.equal(judge(p, 200, { partialSuccess = { errorMessage = "only a warning" } }), nil)
-  t.equal(judge(p, 200, { partialSuccess = { rejectedLogRecords = "1" } }), { "rejected", "rejected", "rejected" })
 end)
 
 test("fluentd gets the time as a number", function(t)

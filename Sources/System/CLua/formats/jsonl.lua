@@ -1,9 +1,12 @@
 -- One JSON object on each line, for ClickHouse, VictoriaLogs and Vector.
 local formats = require("moonraft.formats")
 
--- Older releases of ClickHouse respond with 500 to a row that does not fit the table. It would block all later ones.
+-- ClickHouse responds with 500 to a row that violates a constraint, and in older releases to one that does not fit the table.
+-- If it has already sent the status 200, an error is only in the body.
 local function judge(response)
-  if response.status == 500 and response.body:find("(at row ", 1, true) then return "rejected" end
+  local is_late_error = response.status < 300 and response.body:find("DB::Exception", 1, true)
+  if (response.status == 500 or is_late_error) and response.body:find("at row %d") then return "rejected" end
+  if is_late_error then return "retry" end
 end
 
 return function(options)

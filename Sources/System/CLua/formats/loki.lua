@@ -9,6 +9,29 @@ local function entry(record)
   return '["' .. record.microseconds .. '000",' .. json.encode(formats.document(record, "timestamp")) .. "]"
 end
 
+-- In microseconds. Loki names its limit in whole seconds, so this rounds up.
+local function oldest_acceptable(text)
+  local limit = time.parse(text:match("oldest acceptable timestamp is: ([%dTZ:+-]+)") or "")
+  return limit and (limit + 1) * 1e6
+end
+
+-- Loki stores the valid entries of a request, and lists its errors. Its limits tell which entries are too old or too long.
+local function judge_by_limits(body, records)
+  local oldest, longest, others = 0, math.huge, "accepted"
+  for problem in body:gmatch("[^;]+") do
+    local age = problem:find("timestamp too old", 1, true) and oldest_acceptable(problem)
+    local size = tonumber(problem:match("ax entry size '(%d+)' bytes exceeded") or "")
+    oldest, longest = math.max(oldest, age or 0), size or longest
+    if not (age or size) then others = "retry" end
+  end
+  local verdicts, is_explained = {}, false
+  for i, record in ipairs(records) do
+    local is_unfit = record.microseconds < oldest or #formats.document(record, "timestamp") > longest
+    verdicts[i], is_explained = is_unfit and "abandoned" or others, is_explained or is_unfit
+  end
+  return is_explained and verdicts or nil
+end
+
 return function(options)
   local labels = json.encode(formats.merge({ service_name = "moonraft", plugin = plugin.id, member = plugin.member }, options)):sub(1, -2)
   -- In microseconds: the newest record that is known to be late, and the newest of the last request.
@@ -32,13 +55,13 @@ return function(options)
     end) .. "]}"
   end
 
-  local function judge(response)
+  local function judge(response, records)
     -- Loki discards the records of a blocked tenant, with a status that looks like a success.
     if response.status == 260 then return "retry", "ingestion is blocked: " .. response.body end
-    if response.status ~= 400 or not response.body:find("too far behind", 1, true) then return nil end
-    -- Loki has stored the other entries, and drops their repeats only in the same stream. It names its limit in whole seconds.
-    local limit = time.parse(response.body:sub(1, 4096):match("oldest acceptable timestamp is: ([%dTZ:+-]+)") or "")
-    local behind = limit and (limit + 1) * 1e6 or newest
+    if response.status ~= 400 then return nil end
+    if not response.body:find("too far behind", 1, true) then return judge_by_limits(response.body, records) end
+    -- Loki has stored the other entries, and drops their repeats only in the same stream.
+    local behind = oldest_acceptable(response.body:sub(1, 4096)) or newest
     if behind <= late then return nil end
     late = behind
     return "retry"

@@ -6,12 +6,14 @@ local function log_record(record)
     .. '},"attributes":[{"key":"log.record.uid","value":{"stringValue":"' .. record.id .. '"}}]}'
 end
 
--- A partial success does not say which records are missing. Rejecting all of them lets the member find out.
-local function judge(response)
+local function judge(response, records)
+  -- The Collector's status for a permanent error of its pipeline. OTLP permits no retry after 401, 403 or 404 either, but those
+  -- are not the fault of a record.
+  if response.status == 500 then return "rejected" end
   local partial = formats.object(response).partialSuccess
-  if response.status < 300 and type(partial) == "table" and tonumber(partial.rejectedLogRecords or 0) ~= 0 then
-    return "rejected", partial.errorMessage
-  end
+  local missing = response.status < 300 and type(partial) == "table" and tonumber(partial.rejectedLogRecords or 0) or 0
+  -- A partial success must not be sent again, and does not say which records are missing.
+  if missing > 0 then return missing < #records and "abandoned" or "rejected" end
 end
 
 return function(options)
