@@ -11,7 +11,7 @@ package struct CronExpression: Sendable, Equatable {
 
     private static let shortcuts = [
         "@hourly": "0 * * * *", "@daily": "0 0 * * *", "@weekly": "0 0 * * 0", "@monthly": "0 0 1 * *",
-        "@yearly": "0 0 1 1 *",
+        "@yearly": "0 0 1 1 *", "@annually": "0 0 1 1 *", "@midnight": "0 0 * * *",
     ]
     private static let monthNames = [
         "jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec",
@@ -47,6 +47,10 @@ package struct CronExpression: Sendable, Equatable {
             let number = Int(text) ?? names.firstIndex(of: text.lowercased()).map { $0 + range.lowerBound }
             return number.flatMap { range.contains($0) ? $0 : nil }
         }
+        /// Sunday also ends the week, as in `sat-sun`.
+        func end(_ text: Substring, from first: Int) -> Int? {
+            names == dayNames && first > 0 && value(text) == 0 ? 7 : value(text)
+        }
         var bits: UInt64 = 0
         for item in field.split(separator: ",", omittingEmptySubsequences: false) {
             let parts = item.split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
@@ -55,7 +59,7 @@ package struct CronExpression: Sendable, Equatable {
             let isOpen = isAll || (ends.count == 1 && parts.count == 2)
             guard let step = parts.count == 2 ? Int(parts[1]) : 1, (1...range.upperBound).contains(step),
                 let first = isAll ? range.lowerBound : value(ends[0]),
-                let last = isOpen ? range.upperBound : value(ends[ends.count - 1]), first <= last
+                let last = isOpen ? range.upperBound : end(ends[ends.count - 1], from: first), first <= last
             else {
                 throw Malformed(message: "\"\(item)\" is no \(what) from \(range.lowerBound) to \(range.upperBound)")
             }
