@@ -73,6 +73,14 @@ test("signed tokens of every kind of key", function(t)
   end
 end)
 
+test("either name of Ed25519 in the list allows both", function(t)
+  local path = t.keyset{ { kid = "e", alg = "Ed25519" } }
+  for listed, alg in pairs{ Ed25519 = "EdDSA", EdDSA = "Ed25519" } do
+    local token = t.jwt{ kid = "e", alg = alg, claims = { sub = "alice", exp = 1700000600 } }
+    t.equal(auth(t, { jwt = { { keys = path, algorithms = { listed } } } }):authn({ token = token }).user, "alice")
+  end
+end)
+
 test("HS tokens need their algorithm listed", function(t)
   local path = t.keyset{ { kid = "h", alg = "HS256" } }
   local token = t.jwt{ kid = "h", alg = "HS256", claims = { sub = "alice", exp = 1700000600 } }

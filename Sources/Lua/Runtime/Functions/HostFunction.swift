@@ -324,8 +324,9 @@ extension HostFunction {
                 """
                 The claims, or nil and the reason. The options are the expected `issuer` and `audience`, a `leeway` \
                 for clock skew (60 seconds by default), the claims to `require` (`exp` by default), and a `max_age` in \
-                seconds since `iat`. It supports `EdDSA`, `RS256`, `PS256`, `ES256` and `HS256`, and these four also \
-                with 384 and 512. An HS algorithm works only if the key set lists it in `algorithms`.
+                seconds since `iat`. It supports `Ed25519` (or `EdDSA`), `RS256`, `PS256`, `ES256` and `HS256`, and \
+                these four also with 384 and 512. An HS algorithm works only if the key set lists it in \
+                `algorithms`.
                 """)
         case .bcryptVerify:
             Definition(

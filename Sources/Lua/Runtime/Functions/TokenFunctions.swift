@@ -61,7 +61,7 @@ final class TokenFunctions {
         guard let names = given.items else { throw HostError("algorithms must be an array") }
         var algorithms: Set<JWTAlgorithm> = []
         for name in names {
-            guard let text = name.string, let algorithm = JWTAlgorithm(rawValue: text) else {
+            guard let text = name.string, let algorithm = JWTAlgorithm(name: text) else {
                 throw HostError("unknown algorithm \(name.described)")
             }
             algorithms.insert(algorithm)

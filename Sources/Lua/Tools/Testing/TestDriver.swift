@@ -244,7 +244,7 @@ final class TestDriver {
         keys = TestKeys()
         for item in value.items ?? [] {
             guard let id = item["kid"]?.string, let name = item["alg"]?.string,
-                let algorithm = JWTAlgorithm(rawValue: name)
+                let algorithm = JWTAlgorithm(name: name)
             else { throw HostError("a key needs kid and a known alg") }
             do { try keys.add(id: id, algorithm: algorithm) } catch {
                 throw HostError("the key cannot be made: \(error)")
@@ -272,7 +272,7 @@ final class TestDriver {
         do {
             return try TestKeys.token(
                 header: LuaText.json(.map(header)), claims: LuaText.json(value["claims"] ?? .map([])), key: entry.key,
-                algorithm: JWTAlgorithm(rawValue: name) ?? entry.algorithm)
+                algorithm: JWTAlgorithm(name: name) ?? entry.algorithm)
         } catch { throw HostError("the token cannot be signed: \(error)") }
     }
 

@@ -14,6 +14,9 @@ package enum JWTAlgorithm: String, CaseIterable, Sendable {
     case hs384 = "HS384"
     case hs512 = "HS512"
 
+    /// RFC 9864 has renamed `EdDSA` to `Ed25519`. Keys, tokens and lists change at different times, so either name matches both.
+    package init?(name: String) { self.init(rawValue: name == "Ed25519" ? Self.edDSA.rawValue : name) }
+
     package var isSymmetric: Bool { self == .hs256 || self == .hs384 || self == .hs512 }
 
     /// The only kind of key for this algorithm; nil if it uses a shared secret.

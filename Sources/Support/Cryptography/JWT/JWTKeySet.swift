@@ -1,6 +1,6 @@
 import MoonraftText
 
-// Verifies JSON web tokens (RFC 7515, 7517, 7518, 7519, 8037). It is synchronous, so a hook can use it.
+// Verifies JSON web tokens (RFC 7515, 7517, 7518, 7519, 8037, 9864). It is synchronous, so a hook can use it.
 //
 // It resists the known attacks:
 // - The type of the key and the configured list decide about the algorithm. The token's header must agree with them.
@@ -159,8 +159,10 @@ package final class JWTKeySet: Sendable {
     }
 
     private static func key(_ item: JSONValue, _ algorithms: Set<JWTAlgorithm>?) throws(JWTError) -> Key {
-        // Some issuers write null for a field that they do not set.
-        func field(_ name: String) -> JSONValue? { item[name].flatMap { $0.isNull ? nil : $0 } }
+        // Some issuers write null or an empty value for a field that they do not set.
+        func field(_ name: String) -> JSONValue? {
+            item[name].flatMap { $0.isNull || $0.string == "" || $0.items?.isEmpty == true ? nil : $0 }
+        }
         // A SPIFFE bundle marks the keys of its tokens with "jwt-svid", and those of its certificates with "x509-svid".
         if let use = field("use"), use.string != "sig", use.string != "jwt-svid" {
             throw JWTError("its use is neither sig nor jwt-svid")
@@ -168,7 +170,7 @@ package final class JWTKeySet: Sendable {
         if let operations = field("key_ops"), operations.items?.contains(where: { $0.string == "verify" }) != true {
             throw JWTError("its key_ops do not include verify")
         }
-        let algorithm = field("alg")?.string.flatMap(JWTAlgorithm.init)
+        let algorithm = field("alg")?.string.flatMap(JWTAlgorithm.init(name:))
         let key = Key(id: item["kid"]?.string, algorithm: algorithm, material: try material(item, algorithms))
         guard field("alg") == nil || algorithm.map(key.fits) == true else {
             throw JWTError("its alg is unknown or does not fit the key")
@@ -178,17 +180,25 @@ package final class JWTKeySet: Sendable {
 
     private static func material(_ item: JSONValue, _ algorithms: Set<JWTAlgorithm>?) throws(JWTError) -> Material {
         func field(_ name: String) throws(JWTError) -> [UInt8] {
-            guard let text = item[name]?.string, let bytes = Base64URL.decode(text), !bytes.isEmpty else {
+            guard let text = item[name]?.string, let bytes = decoded(text.utf8), !bytes.isEmpty else {
                 throw JWTError("the field \"\(name)\" is missing or not base64url")
             }
             return bytes
         }
+        // Issuers that write a coordinate as an integer drop its leading zeros, or add one for the sign.
+        func point(_ kind: KeyKind, bytes: Int) throws(JWTError) -> PublicNumbers {
+            func padded(_ number: [UInt8]) -> [UInt8] {
+                let digits = Array(number.drop { $0 == 0 })
+                return [UInt8](repeating: 0, count: max(0, bytes - digits.count)) + digits
+            }
+            return .curve(kind, x: padded(try field("x")), y: padded(try field("y")))
+        }
         let numbers: PublicNumbers
         switch (item["kty"]?.string, item["crv"]?.string) {
         case ("RSA", _): numbers = .rsa(n: try field("n"), e: try field("e"))
-        case ("EC", "P-256"): numbers = .curve(.p256, x: try field("x"), y: try field("y"))
-        case ("EC", "P-384"): numbers = .curve(.p384, x: try field("x"), y: try field("y"))
-        case ("EC", "P-521"): numbers = .curve(.p521, x: try field("x"), y: try field("y"))
+        case ("EC", "P-256"): numbers = try point(.p256, bytes: 32)
+        case ("EC", "P-384"): numbers = try point(.p384, bytes: 48)
+        case ("EC", "P-521"): numbers = try point(.p521, bytes: 66)
         case ("OKP", "Ed25519"): numbers = .ed25519(x: try field("x"))
         case ("oct", _):
             guard let algorithms, algorithms.contains(where: \.isSymmetric) else {
@@ -201,6 +211,19 @@ package final class JWTKeySet: Sendable {
         }
         guard let key = PublicKey(numbers) else { throw JWTError("not a valid key") }
         return .key(try checked(key))
+    }
+
+    /// Base64 as issuers write it, with either alphabet and with or without padding. Only for text that nobody else can
+    /// respell: keys, and the signed parts of a token.
+    private static func decoded(_ text: some Collection<UInt8>) -> [UInt8]? {
+        Base64.decode(
+            text.map { digit -> UInt8 in
+                switch digit {
+                case UInt8(ascii: "-"): UInt8(ascii: "+")
+                case UInt8(ascii: "_"): UInt8(ascii: "/")
+                default: digit
+                }
+            })
     }
 }
 
@@ -227,10 +250,10 @@ extension JWTKeySet {
         }
         let parts = token.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
         guard parts.count == 3 else { throw JWTError("not a token of three parts") }
-        guard let headerBytes = Base64URL.decode(parts[0]), let header = try? JSONValue.parse(headerBytes),
+        guard let headerBytes = Self.decoded(parts[0]), let header = try? JSONValue.parse(headerBytes),
             case .object = header
         else { throw JWTError("malformed header") }
-        guard let name = header["alg"]?.string, let algorithm = JWTAlgorithm(rawValue: name) else {
+        guard let name = header["alg"]?.string, let algorithm = JWTAlgorithm(name: name) else {
             throw JWTError("the algorithm is not accepted")
         }
         if let algorithms {
@@ -240,7 +263,10 @@ extension JWTKeySet {
         }
         guard header["crit"] == nil else { throw JWTError("critical header fields are not supported") }
         guard header["b64"] == nil else { throw JWTError("unencoded payloads are not supported") }
-        guard let signature = Base64URL.decode(parts[2]), !signature.isEmpty else {
+        // Amazon's load balancers pad their signatures of ES256. Anybody can give an ECDSA signature a second form anyway,
+        // but tokens of the other algorithms must keep their only one.
+        let isPadded = algorithm == .es256 && parts[2].suffix(2).elementsEqual("==".utf8)
+        guard let signature = Base64URL.decode(parts[2].dropLast(isPadded ? 2 : 0)), !signature.isEmpty else {
             throw JWTError("malformed signature")
         }
         let signed = token[..<(token.count - parts[2].count - 1)]
@@ -255,7 +281,7 @@ extension JWTKeySet {
         guard candidates.prefix(8).contains(where: { Self.isValid(signature, algorithm, $0.material, signed) }) else {
             throw .wrongSignature
         }
-        guard let payload = Base64URL.decode(parts[1]), let claims = try? JSONValue.parse(payload),
+        guard let payload = Self.decoded(parts[1]), let claims = try? JSONValue.parse(payload),
             case .object = claims
         else { throw JWTError("malformed claims") }
         try check(claims, options, now)
@@ -266,7 +292,7 @@ extension JWTKeySet {
     package static func unverifiedIssuer(of token: [UInt8]) -> String? {
         guard token.count <= maxTokenBytes else { return nil }
         let parts = token.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
-        guard parts.count == 3, let payload = Base64URL.decode(parts[1]) else { return nil }
+        guard parts.count == 3, let payload = decoded(parts[1]) else { return nil }
         return (try? JSONValue.parse(payload))?["iss"]?.string
     }
 

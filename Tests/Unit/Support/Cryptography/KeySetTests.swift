@@ -63,6 +63,61 @@ import Testing
         }
     }
 
+    @Test(arguments: ["EdDSA", "Ed25519"], ["EdDSA", "Ed25519"])
+    func bothNamesOfEd25519Match(ofKey: String, ofToken: String) throws {
+        let key = try #require(PrivateKey(generating: .ed25519))
+        guard case .ed25519(let x) = key.publicKey.numbers else { preconditionFailure() }
+        let entry = #"{"kty":"OKP","crv":"Ed25519","alg":"\#(ofKey)","x":"\#(Base64URL.encode(x))"}"#
+        let text = JWTSigningKey.key(key).token(
+            header: #"{"alg":"\#(ofToken)"}"#, claims: #"{"exp":2000}"#, algorithm: .edDSA)
+        let token = Array(try #require(text).utf8)
+        #expect(rejection(try keys([entry], [try #require(JWTAlgorithm(name: ofKey))]), token) == nil)
+        #expect(rejection(try keys([entry], [.es256]), token) == "the algorithm is not accepted")
+        #expect(JWTAlgorithm(name: "Ed448") == nil)
+    }
+
+    @Test func numbersMayHavePaddingAndTheStandardAlphabet() throws {
+        let standard = Base64.encode(secret(0xFB))
+        for text in [standard, Base64URL.encode(secret(0xFB)) + "="] {
+            #expect(rejection(try keys([#"{"kty":"oct","k":"\#(text)"}"#]), token(0xFB)) == nil)
+        }
+        #expect(problem { try keys([#"{"kty":"oct","k":"\#(standard)A"}"#]) } != nil)
+    }
+
+    @Test func coordinatesMayHaveMoreOrFewerLeadingZeros() throws {
+        // Every other coordinate of P-521 begins with a zero.
+        var point: (x: [UInt8], y: [UInt8]) = ([], [])
+        while point.x.first != 0 {
+            let key = try #require(PrivateKey(generating: .p521))
+            if case .curve(_, let x, let y) = key.publicKey.numbers { point = (x, y) }
+        }
+        func loads(_ x: [UInt8]) -> Bool {
+            let numbers = #""x":"\#(Base64URL.encode(x))","y":"\#(Base64URL.encode(point.y))""#
+            return problem { try keys([#"{"kty":"EC","crv":"P-521",\#(numbers)}"#], nil) } == nil
+        }
+        #expect([Array(point.x.dropFirst()), [0] + point.x, [1] + point.x].map(loads) == [true, true, false])
+    }
+
+    @Test func anEmptyFieldOfAKeyIsNotSet() throws {
+        #expect(rejection(try keys([entry(1, #","use":"","alg":"","key_ops":[]"#)]), token(1)) == nil)
+    }
+
+    @Test(arguments: [JWTAlgorithm.es256, .edDSA])
+    func aTokenMayHaveThePaddingOfAmazonsLoadBalancers(_ algorithm: JWTAlgorithm) throws {
+        let key = try #require(PrivateKey(generating: algorithm == .es256 ? .p256 : .ed25519))
+        let keys = try JWTKeySet(file: Array(key.publicKey.pem.utf8), algorithms: nil)
+        let parts = [#"{"alg": "\#(algorithm.rawValue)"}"#, #"{"iss":"a","exp":2000}"#]
+        let signed = Array(parts.map { Base64.encode(Array($0.utf8)) }.joined(separator: ".").utf8)
+        let signature = signed.withUnsafeBytes {
+            key.signature(of: $0, algorithm == .es256 ? .ecdsa(.sha256) : .ed25519)
+        }
+        let token = signed + Array(".\(Base64URL.encode(signature ?? []))".utf8)
+        #expect(rejection(keys, token) == nil && JWTKeySet.unverifiedIssuer(of: token) == "a")
+        #expect(rejection(keys, token + "==".utf8) == (algorithm == .es256 ? nil : "malformed signature"))
+        #expect(rejection(keys, token + "=".utf8) == "malformed signature")
+        #expect(rejection(keys, token.filter { $0 != UInt8(ascii: "=") }) == "the signature does not match")
+    }
+
     @Test func aSecretHasAtLeast16Bytes() {
         #expect(problem { try JWTKeySet(secret: secret(1, bytes: 16), algorithms: [.hs256]) } == nil)
         #expect(problem { try JWTKeySet(secret: secret(1, bytes: 15), algorithms: [.hs256]) } != nil)
