@@ -65,6 +65,13 @@ struct BackupSection: SettingsSection {
         Region of the bucket. Empty means AWS_REGION, AWS_DEFAULT_REGION, or else us-east-1.
         """
     ).belonging(to: .clusterLocation, .live)
+    let s3VirtualHost = Setting.boolean(
+        "backup.s3-virtual-host",
+        """
+        Addresses the bucket as BUCKET.HOST of backup.s3-endpoint. Otherwise its name goes into the path, unless the \
+        server rejects that with an error that Moonraft knows.
+        """
+    ).belonging(to: .clusterLocation, .live)
     let everyMember = Setting.boolean(
         "backup.every-member",
         """
@@ -109,6 +116,7 @@ extension ArchiveLocation {
         text = settings.backup.directory
         s3Endpoint = settings.backup.s3Endpoint
         s3Region = settings.backup.s3Region
+        s3VirtualHost = settings.backup.s3VirtualHost
     }
 }
 

@@ -32,6 +32,7 @@ struct moonraft_curl {
     int grpc_status;
     char etag[MAX_HEADER_BYTES];
     char content_range[MAX_HEADER_BYTES];
+    char bucket_region[MAX_HEADER_BYTES];
     char retry_after[MAX_HEADER_BYTES];
     char location[MAX_URL_BYTES];
     char error[CURL_ERROR_SIZE];
@@ -179,6 +180,7 @@ static size_t take_header(char *line, size_t size, size_t count, void *context) 
     count *= size;
     keep_header(line, count, "etag:", client->etag);
     keep_header(line, count, "content-range:", client->content_range);
+    keep_header(line, count, "x-amz-bucket-region:", client->bucket_region);
     keep_header(line, count, "retry-after:", client->retry_after);
     if (count > 0 && (line[0] == '\r' || line[0] == '\n')) {
         long status = 0;
@@ -218,7 +220,7 @@ moonraft_curl_response moonraft_curl_send(
     CURL *handle = client->handle;
     client->body.count = 0;
     client->max_body_bytes = max_response_bytes;
-    client->etag[0] = client->content_range[0] = client->retry_after[0] = client->error[0] = 0;
+    client->etag[0] = client->content_range[0] = client->bucket_region[0] = client->retry_after[0] = client->error[0] = 0;
     client->head_status = 0;
     client->grpc_status = -1;
     curl_easy_setopt(handle, CURLOPT_URL, url);
@@ -264,6 +266,7 @@ moonraft_curl_response moonraft_curl_send(
         .is_error_permanent = is_permanent(code),
         .etag = client->etag,
         .content_range = client->content_range,
+        .bucket_region = client->bucket_region,
         .grpc_status = client->grpc_status,
         .body = client->body.bytes,
         .count = client->body.count,

@@ -44,9 +44,19 @@ struct AWSClient: Sendable {
         let status: Int
         var etag = ""
         var contentRange: ContentRange?
+        /// Where a redirect leads.
+        var location = ""
+        /// The header `x-amz-bucket-region`.
+        var bucketRegion = ""
         var body: [UInt8] = []
 
-        var isSuccess: Bool { (200..<300).contains(status) }
+        /// S3 may send the status before it knows the result.
+        var isSuccess: Bool { (200..<300).contains(status) && elements["Error"] == nil }
+
+        /// The region of the bucket, if the server names it.
+        var region: String? {
+            [bucketRegion, elements["Region"]?.first ?? ""].first { AWSClient.isLabel($0) }
+        }
 
         /// The server's name for its error.
         var code: String? { elements["Code"]?.first }
@@ -54,6 +64,7 @@ struct AWSClient: Sendable {
         /// Whether the same request may succeed later.
         var isTransient: Bool {
             (status >= 500 && status != 501) || status == 408 || status == 429 || Self.transientCodes.contains(code)
+                || (status == 307 && location.isEmpty)
         }
 
         /// Whether a retention rule protects the object. Servers have no common code for this.
@@ -66,6 +77,8 @@ struct AWSClient: Sendable {
 
         /// The texts of the XML elements, by their names; empty if the body is not XML.
         var elements: [String: [String]] {
+            // The content of an object is not a message of the server.
+            guard contentRange == nil else { return [:] }
             var elements: [String: [String]] = [:]
             let isSound = withUnsafeMutablePointer(to: &elements) { context in
                 moonraft_xml_elements(body, Int32(body.count), context) { context, name, text, count in
@@ -85,12 +98,17 @@ struct AWSClient: Sendable {
             return (["HTTP status \(status)"] + words).joined(separator: ": ")
         }
 
-        func error(_ context: String) -> ArchiveError {
-            ArchiveError("\(context): \(problem)", kind: isTransient ? .unavailable : .other)
+        func error(_ context: String, advice: String = "") -> ArchiveError {
+            ArchiveError("\(context): \(problem)\(advice)", kind: isTransient ? .unavailable : .other)
         }
     }
 
     static let maxAttempts = 3
+    /// The partitions of AWS that have a domain of their own, by the start of their regions' names.
+    private static let domains = [
+        "cn-": "amazonaws.com.cn", "eusc-": "amazonaws.eu", "us-iso-": "c2s.ic.gov", "us-isob-": "sc2s.sgov.gov",
+        "us-isof-": "csp.hci.ic.gov", "eu-isoe-": "cloud.adc-e.uk",
+    ]
 
     let transport: any AWSTransport
     var firstPause = Duration.milliseconds(200)
@@ -99,13 +117,19 @@ struct AWSClient: Sendable {
     func send(_ request: Request) throws -> Response {
         var backoff = Backoff(first: firstPause, max: .seconds(1))
         while backoff.failures + 1 < Self.maxAttempts {
-            if let response = try? transport.send(request) {
-                // The content of an object is not a message of the server.
-                if (request.method == "GET" && response.isSuccess) || !response.isTransient { return response }
-            }
+            if let response = try? transport.send(request), !response.isTransient { return response }
             usleep(UInt32(backoff.next().wholeMicroseconds))
         }
         return try transport.send(request)
+    }
+
+    static func endpoint(of service: String, in region: String) -> String {
+        "https://\(service).\(region).\(domains.first { region.hasPrefix($0.key) }?.value ?? "amazonaws.com")"
+    }
+
+    /// Whether the name can be one part of a host's name.
+    static func isLabel(_ name: String) -> Bool {
+        (1...63).contains(name.count) && name.allSatisfy { $0.isASCII && ($0.isLowercase || $0.isNumber || $0 == "-") }
     }
 
     /// The canonical form of a query. libcurl 7 signs the query as it is given.
@@ -163,6 +187,8 @@ final class CurlTransport: AWSTransport {
         return AWSClient.Response(
             status: response.status, etag: String(cString: response.etag).filter { !$0.isWhitespace },
             contentRange: ContentRange(String(cString: response.content_range)),
+            location: String(cString: response.location),
+            bucketRegion: String(cString: response.bucket_region).filter { !$0.isWhitespace },
             body: [UInt8](UnsafeRawBufferPointer(start: response.body, count: response.count)))
     }
 }

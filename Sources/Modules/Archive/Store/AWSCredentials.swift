@@ -151,7 +151,7 @@ enum AWSRole: Equatable {
             return nil
         }
         let url = environment["AWS_ENDPOINT_URL_STS"] ?? environment["AWS_ENDPOINT_URL"]
-        return .webIdentity(arn: arn, tokenFile: file, url: url ?? "https://sts.\(region).amazonaws.com")
+        return .webIdentity(arn: arn, tokenFile: file, url: url ?? AWSClient.endpoint(of: "sts", in: region))
     }
 
     static func container(in environment: [String: String]) -> AWSRole? {

@@ -150,6 +150,7 @@ struct ArchiveLocation: Equatable, Sendable {
     var text = ""
     var s3Endpoint = ""
     var s3Region = ""
+    var s3VirtualHost = false
 
     init() {}
 

@@ -7,16 +7,17 @@ struct S3Store: ObjectStore {
     static let scheme = "s3://"
     /// Of 1,000 names each.
     private static let maxPages = 10_000
+    private static let maxRedirects = 3
     /// How servers reject temporary credentials that have ended.
     private static let expiryCodes: Set<String?> = ["ExpiredToken", "InvalidAccessKeyId", "InvalidToken"]
 
     let location: String
     /// An object is read and written in parts of this size, so a failure repeats only one.
     var partBytes = 8 << 20
-    private let bucketURL: String
+    private let address: BucketAddress
     /// Empty, or ends with a slash.
     private let prefix: String
-    private let scope: String
+    private let region: String
     private let client: AWSClient
     private let credentials: AWSCredentialSource
 
@@ -31,21 +32,12 @@ struct S3Store: ObjectStore {
             value.isEmpty ? variables.compactMap { environment[$0] }.first : value
         }
         let region = setting(place.s3Region, or: "AWS_REGION", "AWS_DEFAULT_REGION") ?? "us-east-1"
-        if let endpoint = setting(place.s3Endpoint, or: "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL") {
-            let url = URLParts(endpoint)
-            guard ["http", "https"].contains(url.scheme), url.authority?.hasUser == false else {
-                throw ArchiveError("the endpoint of S3 must be http://HOST[:PORT] or https://HOST[:PORT]")
-            }
-            bucketURL = "\(endpoint)\(endpoint.hasSuffix("/") ? "" : "/")\(bucket)"
-        } else if bucket.contains(".") {
-            // Amazon's certificates do not cover such a name as a host.
-            bucketURL = "https://s3.\(region).amazonaws.com/\(bucket)"
-        } else {
-            bucketURL = "https://\(bucket).s3.\(region).amazonaws.com"
-        }
+        address = try BucketAddress(
+            bucket: bucket, endpoint: setting(place.s3Endpoint, or: "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"),
+            region: region, isVirtualHost: place.s3VirtualHost)
         location = Self.scheme + path.joined(separator: "/")
         prefix = path.dropFirst().map { $0 + "/" }.joined()
-        scope = "aws:amz:\(region):s3"
+        self.region = region
         self.client = client ?? AWSClient(transport: CurlTransport(authoritiesFile: environment["AWS_CA_BUNDLE"]))
         credentials = AWSCredentialSource(environment: environment, region: region, client: self.client)
     }
@@ -63,7 +55,7 @@ struct S3Store: ObjectStore {
         for _ in 0..<Self.maxPages {
             let page = try call("GET", nil, query).elements
             guard page["ListBucketResult"] != nil else {
-                throw ArchiveError("\(bucketURL) has sent no list of objects")
+                throw ArchiveError("\(address.url) has sent no list of objects")
             }
             names += page["Key", default: []].filter { $0.hasPrefix(prefix + start) }.map {
                 String($0.dropFirst(prefix.count))
@@ -135,15 +127,26 @@ struct S3Store: ObjectStore {
         if method == "PUT", HashFunction.md5.isAvailable {
             headers.append("Content-MD5: \(Base64.encode(HashFunction.md5.hash(body).bytes))")
         }
-        let url = "\(bucketURL)/\(path.joined(separator: "/"))"
+        let url = "\(address.url)/\(path.joined(separator: "/"))"
         return .init(method: method, url: url, query: query, headers: headers, body: body)
     }
 
-    /// Signs the request. The response may have any status.
+    /// Signs the request, and follows it to where the server wants it. The response may have any status.
     func send(_ request: AWSClient.Request) throws -> AWSClient.Response {
+        var request = request
+        var response = try send(request, in: region)
+        for _ in 0..<Self.maxRedirects {
+            guard let url = address.redirect(from: request.url, after: response) else { break }
+            request.url = url
+            response = try send(request, in: response.region ?? region)
+        }
+        return response
+    }
+
+    private func send(_ request: AWSClient.Request, in region: String) throws -> AWSClient.Response {
         func send(as signer: AWSCredentials) throws -> AWSClient.Response {
             var signed = request
-            signed.signature = (scope, signer)
+            signed.signature = ("aws:amz:\(region):s3", signer)
             return try client.send(signed)
         }
         let signer = try credentials.current()
@@ -164,8 +167,18 @@ struct S3Store: ObjectStore {
         return response
     }
 
+    /// For a request that has gone to the wrong place; otherwise empty.
+    fileprivate func advice(after response: AWSClient.Response) -> String {
+        guard (300...400).contains(response.status) else { return "" }
+        if let right = response.region, right != region {
+            return ". The bucket is in the region \(right), so set backup.s3-region or AWS_REGION to that"
+        }
+        let target = response.elements["Endpoint"]?.first ?? URLParts(response.location).authority?.host
+        return target.map { ". The server redirects to \($0.prefix(300)), so check the region and the endpoint" } ?? ""
+    }
+
     private func failure(_ method: String, _ name: String?, _ response: AWSClient.Response) -> ArchiveError {
-        var error = response.error("\(method) of \(location)/\(name ?? "")")
+        var error = response.error("\(method) of \(location)/\(name ?? "")", advice: advice(after: response))
         if method == "DELETE", response.isLocked { error.kind = .locked }
         guard let name, response.status == 404 else { return error }
         if response.code == "NoSuchKey" || response.body.isEmpty { return ArchiveError(missing: "\(location)/\(name)") }
@@ -241,7 +254,7 @@ struct S3Upload: Upload {
         if hasSucceeded(response) { return }
         // If only the response to an earlier attempt was lost, the upload has ended and a lock may protect its object.
         if response.code == "NoSuchUpload" || response.isLocked, (try? store.reportedSize(of: name)) == size { return }
-        throw response.error("\(request.method) of \(store.location)/\(name)")
+        throw response.error("\(request.method) of \(store.location)/\(name)", advice: store.advice(after: response))
     }
 }
 

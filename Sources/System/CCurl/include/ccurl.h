@@ -61,6 +61,7 @@ typedef struct {
     // The values of these headers, with their white space; empty without one.
     const char *etag;
     const char *content_range;
+    const char *bucket_region;
     // From the headers or the trailers; -1 without one.
     int grpc_status;
     const void *body;

@@ -52,6 +52,25 @@ import Testing
         try write("abcde")
     }
 
+    @Test(arguments: [AWSClient.Response.failure(200, "InternalError"), .failure(307, "TemporaryRedirect")])
+    func aListIsRepeatedAfterAPassingError(response: AWSClient.Response) throws {
+        server.willSend(response, .text("<ListBucketResult><Key>prefix/a</Key></ListBucketResult>"))
+        #expect(try server.store().list("") == ["a"])
+    }
+
+    @Test(arguments: [("InternalError", ArchiveError.Kind.unavailable), ("AccessDenied", .other)])
+    func anErrorWithStatus200IsNeverASuccess(code: String, kind: ArchiveError.Kind) throws {
+        server.willSend(.failure(200, code), times: 4 * AWSClient.maxAttempts)
+        let store = try server.store()
+        let calls: [() throws -> Any] = [{ try store.list("") }, { try store.remove("a") }, { try write("a") }, read]
+        #expect(calls.map { kindOfFailure($0) } == [kind, kind, kind, kind])
+    }
+
+    @Test func theContentOfAnObjectIsNoError() throws {
+        server.willSend(.text("<Error/>", range: "0-7/8"))
+        #expect(try read() == "<Error/>")
+    }
+
     @Test(arguments: [5, 4])
     func aCompletionWhoseResponseWasLostCountsOnlyIfTheObjectIsWhole(size: Int) {
         server.willSend(begun, .text(), .text(), .text(status: 504), .failure(404, "NoSuchUpload"))
