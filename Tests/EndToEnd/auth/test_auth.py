@@ -69,6 +69,12 @@ def test_the_way_to_authentication(fresh):
     assert (status.enabled, status.authRevision) == (True, 4), "switching on is no change of users and roles"
 
 
+@pytest.mark.moonraft
+def test_the_status_ignores_an_invalid_token(fresh):
+    switch_on(fresh)
+    assert fresh.call("Auth.AuthStatus", metadata=bearing("nonsense")).enabled
+
+
 @pytest.mark.etcd_differs("it refuses tokens while authentication is off", before="3.5.10")
 def test_without_authentication_tokens_mean_nothing(fresh):
     fresh.put(b"k", b"v", metadata=bearing("nonsense"))
