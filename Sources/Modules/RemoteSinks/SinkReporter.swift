@@ -114,7 +114,7 @@ extension PluginSet {
         }
         return [
             family(.counter("moonraft_plugin_sink_delivered_total", "Lines that another system has received.")) {
-                Double($0.settled &- $0.deadLetters)
+                Double($0.delivered)
             },
             family(.pluginSinkDeadLetters) {
                 Double($0.deadLetters)
