@@ -123,7 +123,7 @@ def test_the_page_is_valid_whatever_plugins_are_in_force(tmp_path, binary, seed)
 @needs_prometheus
 def test_prometheus_gets_native_histograms(member, tmp_path):
     assert apply(member, tmp_path, "sizes", """declare { metrics = { size = { type = "histogram", buckets = { 1 } } } }
-        rule.validate("/", function(change) metric.size:observe(tonumber(change.new.value)) end)""").returncode == 0
+        rule.validate("/", function(c) if c.new then metric.size:observe(tonumber(c.new.value) or 0) end end)""").returncode == 0
     client = member.client()
     for value in [-5, 0, *range(1000, 1100), 10**6]:
         client.put(b"/key", b"%d" % value)
@@ -153,7 +153,7 @@ def test_only_the_leader_shows_a_gauge_of_stored_keys(cluster, whole, tmp_path):
           metric.keys:set(kv.count{ prefix = "/a/" })
           metric.all:set(kv.count{ prefix = "/a/" })
         end }""").returncode == 0
-    leader.client().put(b"/a/1")
+    leader.client.put(b"/a/1")
 
     def sums():
         pages = [scrape(each)[1] for each in cluster.list()]
