@@ -6,7 +6,7 @@ local MAX_SCHEMA_BYTES = 64 << 10
 -- The cache is emptied when the texts of its schemas exceed this. A compiled schema is many times larger.
 local MAX_CACHED_BYTES = 256 << 10
 
-local rules
+local rules, check_formats, ignored_keywords
 local schema_keys = {} -- the format of the values for each
 local references = {} -- the text of each schema, by URI
 local cache, cached_bytes = { json = {}, yaml = {} }, 0
@@ -17,27 +17,32 @@ local function show(key)
   return '"' .. key:gsub("[^ -~]", "?") .. '"'
 end
 
--- Returns a function that checks a text in this format, or nil and a message. The third result is a warning.
+-- Returns { check, warning, unchecked }, or nil and a message. `check` takes a text in this format, and `unchecked` names the
+-- keywords that have no effect although the binding does not accept that.
 local function compile(text, format)
-  local check, problem, warning = json.schema(text, { decoded = format == "yaml", schemas = references })
-  if not check or format == "json" then return check, problem, warning end
-  return function(document)
+  local options = { decoded = format == "yaml", formats = check_formats, ignored = ignored_keywords, schemas = references }
+  local check, problem, warning, unchecked = json.schema(text, options)
+  if not check then return nil, problem end
+  local function check_yaml(document)
     local value, malformed = yaml.decode(document)
     return malformed and "the document cannot be read as YAML: " .. malformed or check(value)
-  end, nil, warning
+  end
+  return {
+    check = format == "yaml" and check_yaml or check, warning = warning,
+    unchecked = unchecked and unchecked .. "; to accept that, list the keyword in ignored_keywords",
+  }
 end
 
 -- The results of `compile` for a schema under a key. The cache uses the text and not the revision, because a
 -- schema in a transaction has no revision yet.
 local function compile_stored(text, format)
-  local cached = cache[format][text]
-  if cached then return cached.check, nil, cached.warning end
+  if cache[format][text] then return cache[format][text] end
   if #text > MAX_SCHEMA_BYTES then return nil, ("it has %d bytes, at most %d"):format(#text, MAX_SCHEMA_BYTES) end
-  local check, problem, warning = compile(text, format)
-  if not check then return nil, problem end
+  local schema, problem = compile(text, format)
+  if not schema then return nil, problem end
   if cached_bytes + #text > MAX_CACHED_BYTES then cache, cached_bytes = { json = {}, yaml = {} }, 0 end
-  cache[format][text], cached_bytes = { check = check, warning = warning }, cached_bytes + #text
-  return check, nil, warning
+  cache[format][text], cached_bytes = schema, cached_bytes + #text
+  return schema
 end
 
 -- Whether the op runs whenever `other` does: it is in the same branch of a transaction, or in an enclosing one.
@@ -56,22 +61,28 @@ local function schema_for(put, key, schema_puts)
 end
 
 local function check_put(rule, op, schema_puts)
-  local check, problem = rule.check, nil
-  if not check then
+  local schema = rule.schema
+  if not schema then
     local text = schema_for(op, rule.key, schema_puts)
     if not text and rule.missing == "allow" then return nil end
     if not text then return ("%s needs a schema: put it at %s"):format(show(op.key), show(rule.key)), CONFLICT end
-    check, problem = compile_stored(text, rule.values)
-    if not check then return ("the schema at %s is invalid: %s"):format(show(rule.key), problem), CONFLICT end
+    local reason
+    schema, reason = compile_stored(text, rule.values)
+    if not schema then return ("the schema at %s is invalid: %s"):format(show(rule.key), reason), CONFLICT end
+    -- The schema is in force already, so its keywords must not stop the writers.
+    if schema.unchecked and not schema.is_logged then
+      log.warn("a schema may have a mistake", { key = rule.key, reason = schema.unchecked })
+      schema.is_logged = true
+    end
   end
-  problem = check(op.value)
+  local problem = schema.check(op.value)
   if problem then return ("value of %s: %s"):format(show(op.key), problem), INVALID end
 end
 
 local M = {}
 
 function M.init(conf)
-  rules = conf.rules
+  rules, check_formats, ignored_keywords = conf.rules, conf.check_formats, conf.ignored_keywords
   for uri, file in pairs(conf.references) do references[uri] = file:read() end
   for i, rule in ipairs(rules) do
     hook.check_prefix(("rules[%d].prefix"):format(i), rule.prefix, "put")
@@ -79,10 +90,11 @@ function M.init(conf)
     if rule.key then
       schema_keys[rule.key] = rule.values
     else
-      local check, problem, warning = compile(rule.file:read(), rule.values)
-      if not check then return false, ("rules[%d]: %s: %s"):format(i, rule.file:path(), problem) end
-      if warning then log.warn("a schema may have a mistake", { file = rule.file:path(), reason = warning }) end
-      rule.check = check
+      local schema, problem = compile(rule.file:read(), rule.values)
+      if not schema then return false, ("rules[%d]: %s: %s"):format(i, rule.file:path(), problem) end
+      if schema.warning then log.warn("a schema may have a mistake", { file = rule.file:path(), reason = schema.warning }) end
+      if schema.unchecked then hook.mistake(("rules[%d].file"):format(i), schema.unchecked) end
+      rule.schema = schema
     end
   end
   if #rules == 0 then hook.skip("admit_validate") end
@@ -98,9 +110,10 @@ function M.admit_validate(req)
     end
   end
   for _, op in ipairs(schema_puts) do
-    local check, problem, warning = compile_stored(op.value, schema_keys[op.key])
-    if not check then return false, ("invalid schema for %s: %s"):format(show(op.key), problem), INVALID end
-    if warning then req:warn(("schema for %s: %s"):format(show(op.key), warning)) end
+    local schema, problem = compile_stored(op.value, schema_keys[op.key])
+    problem = problem or schema.unchecked
+    if problem then return false, ("invalid schema for %s: %s"):format(show(op.key), problem), INVALID end
+    if schema.warning then req:warn(("schema for %s: %s"):format(show(op.key), schema.warning)) end
   end
   for _, op in ipairs(puts) do
     for _, rule in ipairs(rules) do

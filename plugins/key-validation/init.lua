@@ -175,7 +175,7 @@ local function compile(rule)
   if problem then return "keys: " .. problem end
   if rule.value then rule.check_text, problem = expressions.checker(rule.value) end
   if problem then return "value: " .. problem end
-  if rule.schema then rule.check_schema, problem, warning = json.schema(rule.schema) end
+  if rule.schema then rule.check_schema, problem, warning, rule.unchecked = json.schema(rule.schema) end
   if problem then return "schema: " .. problem end
   if warning then log.warn("a schema may have a mistake", { reason = warning }) end
   if rule.keys and (rule.protected ~= "no" or rule.max_delete_keys or rule.delete_depth) then
@@ -188,6 +188,7 @@ local function report_mistakes(name, rule)
   local guards_deletes = rule.protected == "delete" or rule.max_delete_keys or rule.delete_depth
   hook.check_prefix(name .. ".prefix", rule.prefix, guards_deletes and "delete_range" or true)
   for i, pattern in ipairs(rule.patterns or {}) do hook.check_pattern(("%s.patterns[%d]"):format(name, i), pattern) end
+  if rule.unchecked then hook.mistake(name .. ".schema", rule.unchecked .. "; remove the keyword") end
   if rule.closed and not next(rule.fields or {}) then hook.mistake(name .. ".closed", "it has no effect without fields") end
   if rule.keys and rule.prefix ~= "" and rule.keys:gsub("^%^", ""):sub(1, #rule.prefix) == rule.prefix then
     hook.mistake(name .. ".keys", "it describes only what follows the prefix, so it must not repeat the prefix")

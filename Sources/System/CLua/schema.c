@@ -16,6 +16,9 @@ static const uint8_t uri[] = {
 static const uint8_t patterns[] = {
 #embed "schema/patterns.lua"
 };
+static const uint8_t formats[] = {
+#embed "schema/formats.lua"
+};
 static const uint8_t evaluation[] = {
 #embed "schema/evaluation.lua"
 };
@@ -27,6 +30,9 @@ static const uint8_t applicators[] = {
 };
 static const uint8_t metaschema[] = {
 #embed "schema/metaschema.lua"
+};
+static const uint8_t dialects[] = {
+#embed "schema/dialects.lua"
 };
 static const uint8_t compiler[] = {
 #embed "schema/compiler.lua"
@@ -43,8 +49,8 @@ static const struct {
     const uint8_t *bytes;
     size_t count;
 } modules[] = {
-    MODULE(values),      MODULE(uri),        MODULE(patterns), MODULE(evaluation), MODULE(assertions),
-    MODULE(applicators), MODULE(metaschema), MODULE(compiler), MODULE(api),
+    MODULE(values),      MODULE(uri),        MODULE(patterns), MODULE(formats),  MODULE(evaluation), MODULE(assertions),
+    MODULE(applicators), MODULE(metaschema), MODULE(dialects), MODULE(compiler), MODULE(api),
 };
 
 static const char key_schema = 0;

@@ -174,12 +174,17 @@ static int one_of_sorted(const schema_step *step, const visit *v) {
     return position_of(step, v->value) >= 0 || fail(step, v);
 }
 
-// The Lua function `holds` of the step decides about a number.
+// The Lua function `holds` of the step decides about a number or a string.
 static int ask_lua(const schema_step *step, const visit *v) {
     lua_State *L = v->L;
     lua_rawgeti(L, v->steps, step->number);
     lua_getfield(L, -1, "holds");
-    v->value->type == JSON_INTEGER ? lua_pushinteger(L, v->value->integer) : lua_pushnumber(L, v->value->number);
+    if (v->value->type == JSON_STRING) {
+        vm_charge(L, v->value->count / 64);
+        lua_pushlstring(L, v->value->text, v->value->count);
+    } else {
+        v->value->type == JSON_INTEGER ? lua_pushinteger(L, v->value->integer) : lua_pushnumber(L, v->value->number);
+    }
     lua_call(L, 1, 1);
     int holds = lua_toboolean(L, -1);
     lua_pop(L, 2);
@@ -431,6 +436,13 @@ static int contains(const schema_step *step, const visit *v) {
     return fail_with(step, v, count, -1);
 }
 
+// The same, but the matching items do not count as evaluated.
+static int contains_unmarked(const schema_step *step, const visit *outer) {
+    visit v = *outer;
+    v.seen = NO_MARKS;
+    return contains(step, &v);
+}
+
 static int unevaluated_items(const schema_step *step, const visit *v) {
     size_t position = 0;
     FOR_ITEMS(item, v->value) {
@@ -455,7 +467,7 @@ schema_operation *schema_find_operation(const char *name) {
         OPERATION(none_of),     OPERATION(branch),      OPERATION(schema_with),   OPERATION(names),
         OPERATION(properties),  OPERATION(first_items), OPERATION(later_items),   OPERATION(contains),
         OPERATION(pattern_properties), OPERATION(unevaluated_properties), OPERATION(unevaluated_items),
-        OPERATION(one_of_sorted),
+        OPERATION(one_of_sorted), OPERATION(contains_unmarked),
     };
     for (size_t i = 0; i < sizeof operations / sizeof *operations; i++)
         if (strcmp(operations[i].name, name) == 0) return operations[i].function;

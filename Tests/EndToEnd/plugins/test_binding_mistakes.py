@@ -48,6 +48,7 @@ MISTAKES = [
     ("key-validation", rule('protected = "delete"'), rule("json = true"), 'match.rpcs = ["put"]', "match.rpcs leaves out"),
     ("key-validation", 'match.prefixes = ["/a/*.json"]', 'match.users = ["*.example.com"]', "", "not a pattern"),
     ("key-validation", 'match.prefixes = ["/a/,/b/"]', 'match.prefixes = ["/a,b/"]', "", "write a list"),
+    ("key-validation", rule("""schema = '{"dependencies": {}}'"""), rule("schema = '{}'"), "", "#/dependencies cannot be checked"),
     ("metrics", 'config.prefixes = ["/app/*"]', 'config.prefixes = ["/app/"]', "", "not a pattern"),
     ("audit-log", 'config.rules = [{ level = "keys", users = ["a*"] }]', 'config.rules = [{ level = "keys", users = ["*"] }]', "", "never match"),
     ("quota", 'config.rules = [{ prefix = "/app/*", keys = 1 }]', rule("keys = 1"), "", "not a pattern"),
@@ -115,6 +116,22 @@ def test_a_mistake_stops_a_new_cluster_and_a_reload_but_not_a_member_with_data(t
     config.write_text(right)
     reload(member)
     eventually(lambda: "config.rules[2].prefix" not in moonctl(member, "doctor", check=False).stdout, 30)
+    member.stop()
+
+
+def test_a_schema_with_an_unchecked_keyword_stops_a_reload_but_not_a_member_with_data(tmp_path):
+    config, schema = tmp_path / "node.toml", tmp_path / "schema.json"
+    config.write_text(HEAD + '[[plugin]]\nname = "json-schema"\n' + rule('file = "schema.json"'))
+    schema.write_text('{"type": "array"}')
+    member = Server(tmp_path, config=config).start()
+    schema.write_text('{"type": "array", "x-kubernetes-list-type": "set"}')
+    assert "#/x-kubernetes-list-type cannot be checked" in reload(member)
+    member.stop()
+    member.start()
+    with member.client() as client:
+        client.put(b"/app/a", b"[1, 1]")
+        assert "must be array" in failure(client.put, b"/app/a", b"1")[1]
+    eventually(lambda: "x-kubernetes-list-type" in moonctl(member, "doctor", check=False).stdout, 30)
     member.stop()
 
 

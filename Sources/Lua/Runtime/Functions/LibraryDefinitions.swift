@@ -46,11 +46,16 @@ enum LibraryDefinitions {
         "json", "schema",
         [
             .init("schema", "string|table|boolean"),
-            .init("options?", "{decoded: boolean?, schemas: table<string, string|table|boolean>?}"),
-        ], ["(fun(document: any): string?)?", "string?", "string?"],
+            .init(
+                "options?",
+                "{decoded: boolean?, formats: boolean?, ignored: string[]?, schemas: table<string, string|table|boolean>?}"
+            ),
+        ], ["(fun(document: any): string?)?", "string?", "string?", "string?"],
         """
         A function that returns how a document violates a JSON Schema, or nil; nil and why if it is no schema. The \
-        third result warns of a misspelled keyword. With `decoded`, the function takes a value instead of a text. \
+        third result warns of a misspelled keyword. The fourth names the keywords that are not checked although they \
+        could change a verdict, except those in `ignored`. With `formats`, the keyword `format` is checked. \
+        With `decoded`, the function takes a value instead of a text. \
         `schemas` has other schemas by URI for `$ref`; nothing is fetched. Messages never quote the document's values. \
         Compiling 1 KB costs about 10,000 instructions and checking it 250 to 3,000, so compile a schema once.
         """)

@@ -2,7 +2,7 @@
 local modules = ...
 local values, evaluation, compile = modules.values, modules.evaluation, modules.compiler
 
-local OPTIONS = { decoded = "boolean", schemas = "table" }
+local OPTIONS = { decoded = "boolean", formats = "boolean", ignored = "table", schemas = "table" }
 
 -- Returns the result of `body`, or nil and the message of `values.abort`. Other errors go on to the script.
 local function catching(body, ...)
@@ -22,10 +22,21 @@ local function decode_schema(schema, name)
   return decoded
 end
 
-local function compile_with(schema, others, warnings)
-  return compile(decode_schema(schema, "the schema"), function(uri)
+-- The messages of a table as one text, or nil.
+local function joined(messages, separator)
+  local list = {}
+  for _, message in next, messages do list[#list + 1] = message end
+  table.sort(list)
+  return list[1] and table.concat(list, separator)
+end
+
+local function compile_with(schema, options)
+  local others = options.schemas or {}
+  local program, warnings, unchecked = compile(decode_schema(schema, "the schema"), function(uri)
     if others[uri] ~= nil then return decode_schema(others[uri], "the schema " .. values.shown(uri)) end
-  end, warnings)
+  end, options)
+  for _, name in ipairs(options.ignored or {}) do unchecked[name] = nil end
+  return { program = program, warning = joined(warnings, " "), unchecked = joined(unchecked, "; ") }
 end
 
 local function check(method, program, document)
@@ -40,9 +51,9 @@ return function(schema, options)
     if not OPTIONS[name] then error("json.schema has no option " .. tostring(name), 3) end
     if type(value) ~= OPTIONS[name] then error("the option " .. name .. " must be a " .. OPTIONS[name], 3) end
   end
-  local warnings = {}
-  local program, problem = catching(compile_with, schema, options.schemas or {}, warnings)
-  if not program then return nil, problem end
+  local compiled, problem = catching(compile_with, schema, options)
+  if not compiled then return nil, problem end
+  local program = compiled.program
   local function check_value(value) return check(evaluation.check_value, program, value) end
   local function check_text(text)
     if type(text) ~= "string" then error("the check takes JSON text; for values, set the option decoded", 2) end
@@ -50,7 +61,7 @@ return function(schema, options)
   end
   -- The type of the argument cannot decide this: a decoded document can be a string that looks like JSON.
   local result = options.decoded and check_value or check_text
-  if #warnings == 0 then return result end
-  table.sort(warnings)
-  return result, nil, table.concat(warnings, " ")
+  -- An unchecked keyword is no error here, because a plugin that is in force must keep loading.
+  if compiled.warning or compiled.unchecked then return result, nil, compiled.warning, compiled.unchecked end
+  return result
 end

@@ -20,7 +20,7 @@ keyword{ name = "$defs", vocabulary = "core", holds = "map" }
 keyword{ name = "definitions", vocabulary = "core", holds = "map" }
 keyword{ name = "contentSchema", vocabulary = "content", holds = "schema" }
 
-for _, name in ipairs{ "$ref", "$dynamicRef" } do
+for _, name in ipairs{ "$ref", "$dynamicRef", "$recursiveRef" } do
   keyword({ name = name, vocabulary = "core" }, function(add, text, node, _, compiler)
     add{ operation = "reference", nodes = compiler:reference(text, node, name) }
   end)
@@ -62,7 +62,7 @@ keyword({ name = "dependentSchemas", kind = "object", holds = "map", in_place = 
 end)
 
 -- Each entry is a schema, or the names of further required properties.
-keyword({ name = "dependencies", vocabulary = "draft07", kind = "object", holds = "map", in_place = true },
+keyword({ name = "dependencies", kind = "object", holds = "map", in_place = true },
   function(add, dependents, _, schema)
     for _, name in ipairs(values.names(schema.dependencies)) do
       add(dependents[name] and schema_with(name, dependents[name])
@@ -119,19 +119,20 @@ keyword({ name = "items", kind = "array", holds = "schema" }, function(add, item
   add(json.is_array(schema.items) and first_items(items) or items_after(#(node.children.prefixItems or {}), items))
 end)
 
-keyword({ name = "additionalItems", vocabulary = "draft07", kind = "array", holds = "schema" },
-  function(add, rest, _, schema)
-    if json.is_array(schema.items) then add(items_after(#schema.items, rest)) end
-  end)
+keyword({ name = "additionalItems", kind = "array", holds = "schema" }, function(add, rest, _, schema)
+  if json.is_array(schema.items) then add(items_after(#schema.items, rest)) end
+end)
 
 keyword({ name = "contains", kind = "array", holds = "schema" }, function(add, wanted, node, schema)
-  local limits = node.resource.vocabularies.validation and schema or {}
+  local dialect = node.resource.dialect
+  local limits = (not dialect.vocabularies or dialect.vocabularies.validation) and schema or {}
   local least, most = limits.minContains or 1, limits.maxContains
   local function explain(_, count)
     if count >= least then return "must have " .. most .. " or fewer matching items", "maxContains" end
     return "must have " .. least .. " or more matching items", limits.minContains and "minContains"
   end
-  add{ operation = "contains", values = { least, most }, nodes = { wanted }, explain = explain }
+  local operation = dialect.name == "draft/2019-09" and "contains_unmarked" or "contains"
+  add{ operation = operation, values = { least, most }, nodes = { wanted }, explain = explain }
 end)
 
 -- ---- what no other keyword has evaluated; these come last ----

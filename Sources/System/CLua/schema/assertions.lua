@@ -18,15 +18,20 @@ local function quoted(value)
   return ok and values.shown(text) or "what the schema names"
 end
 
-keyword("type", nil, function(add, names)
+-- The parser makes floats of such integers.
+local function exceeds_64_bits(number) return math.abs(number) >= 2 ^ 63 end
+
+keyword("type", nil, function(add, names, node, schema)
   if type(names) == "string" then names = { names } end
-  local allowed = 0
+  local allowed = schema.nullable == true and TYPES.null or 0
   for i = 1, #names do allowed = allowed | TYPES[names[i]] end
   local text = "must be " .. table.concat(names, " or ") .. ", is "
-  add{
-    operation = allowed & TYPES.integer ~= 0 and "whole" or "never", types = TYPES.any & ~allowed,
-    explain = function(kind) return text .. kind end,
-  }
+  local function explain(kind) return text .. kind end
+  add{ operation = allowed & TYPES.integer ~= 0 and "whole" or "never", types = TYPES.any & ~allowed, explain = explain }
+  -- In draft 4, 1.0 is not an integer.
+  if node.resource.dialect.name == "draft-04" and allowed & TYPES.number == TYPES.integer then
+    add{ operation = "ask_lua", types = TYPES.number & ~allowed, holds = exceeds_64_bits, explain = explain }
+  end
 end)
 
 keyword("const", nil, function(add, expected)
@@ -69,6 +74,17 @@ limit("maxProperties", "object", "at_most", "must have ", " or fewer properties"
 keyword("pattern", "string", function(add, pattern, node, _, compiler)
   local expression = compiler:regex(pattern, node, "pattern")
   add{ operation = "pattern", expressions = { expression }, text = "must match " .. values.shown(pattern) }
+end)
+
+local format_expressions = {}
+
+keyword("format", "string", function(add, name, node, _, compiler)
+  if not compiler.options.formats then return end
+  local format, text = modules.formats[name], "must have the format " .. name
+  if not format then return compiler:note_unchecked("format", node.location) end
+  if type(format) == "function" then return add{ operation = "ask_lua", holds = format, text = text } end
+  format_expressions[name] = format_expressions[name] or assert(regex.compile("^(?:" .. format .. ")$", "su"))
+  add{ operation = "pattern", expressions = { format_expressions[name] }, text = text }
 end)
 
 keyword("uniqueItems", "array", function(add, is_unique)

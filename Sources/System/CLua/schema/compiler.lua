@@ -1,24 +1,16 @@
 -- Turns a schema into a program of the nodes that evaluation.lua describes. It builds a node for each subschema,
 -- then links the references, then looks for references that would never end. A mistake aborts it with a message.
 --
--- A resource is a document, or a subschema with an `$id`: { uri, location, schema, vocabularies, anchors,
+-- A resource is a document, or a subschema with an `$id`: { uri, location, schema, dialect, anchors,
 -- dynamic_anchors }. References are resolved against its URI, and their fragments inside it.
 local modules = ...
-local values, evaluation, uri, metaschemas = modules.values, modules.evaluation, modules.uri, modules.metaschema
+local values, evaluation, uri, dialects = modules.values, modules.evaluation, modules.uri, modules.dialects
 local TYPES = modules.native.types
 
-local DIALECT, DRAFT_07 = metaschemas.current["$id"], metaschemas.draft07["$id"]
--- Many schemas name draft-07 with https.
-local METASCHEMAS = {
-  [DIALECT] = metaschemas.current, [DRAFT_07] = metaschemas.draft07, ["https" .. DRAFT_07:sub(5)] = metaschemas.draft07,
-}
-local VOCABULARY_PREFIX = "https://json-schema.org/draft/2020-12/vocab/"
 local VOCABULARIES = {
   core = true, applicator = true, unevaluated = true, validation = true, content = true,
-  ["meta-data"] = true, ["format-annotation"] = true,
+  ["meta-data"] = true, ["format-annotation"] = true, format = true,
 }
--- Draft-07 has no vocabularies. `draft07` stands for the keywords that 2020-12 has replaced.
-local DRAFT_07_VOCABULARIES = { core = true, applicator = true, validation = true, draft07 = true }
 -- Subschemas and references in a row that apply to the same value.
 local MAX_CHAIN = 128
 -- The different unknown keywords of a schema that are compared with the known ones.
@@ -33,7 +25,8 @@ for _, list in ipairs{ modules.assertions, modules.applicators } do
   end
 end
 
-local function invalid(location, text) values.abort(location:gsub("[^/]+", values.shown) .. " " .. text) end
+local function about(location, text) return location:gsub("[^/]+", values.shown) .. " " .. text end
+local function invalid(location, text) values.abort(about(location, text)) end
 
 local Compiler = {}
 Compiler.__index = Compiler
@@ -42,26 +35,13 @@ local compile
 -- The metaschemas that have been compiled.
 local metaschema_programs = {}
 
-local function check_form(schema, location, vocabularies)
-  if schema == metaschemas.current or schema == metaschemas.draft07 then return end
-  local metaschema = vocabularies.draft07 and metaschemas.draft07 or metaschemas.current
-  metaschema_programs[metaschema] = metaschema_programs[metaschema] or compile(metaschema)
-  local failure = evaluation.check_value(metaschema_programs[metaschema], schema)
-  if failure then invalid(location .. failure.pointer, failure.text) end
-end
-
--- The keywords of a schema that count in its dialect. In draft-07, `$ref` hides its siblings, and the fragment of `$id`
--- is an anchor.
-local function effective_keywords(schema, vocabularies)
-  if not vocabularies.draft07 then return schema end
-  if schema["$ref"] then return { ["$ref"] = schema["$ref"], definitions = schema.definitions } end
-  local keywords = {}
-  for name, argument in next, schema do
-    if metaschemas.draft07.properties[name] then keywords[name] = argument end
+local function check_form(schema, location, dialect)
+  for _, metaschema in next, modules.metaschema do
+    if schema == metaschema then return end
   end
-  local id = schema["$id"]
-  if id then keywords["$id"], keywords["$anchor"] = id:match("^[^#]+"), id:match("#([^/].*)") end
-  return keywords
+  metaschema_programs[dialect.name] = metaschema_programs[dialect.name] or compile(dialect.metaschema, nil, {})
+  local failure = evaluation.check_value(metaschema_programs[dialect.name], schema)
+  if failure then invalid(location .. failure.pointer, failure.text) end
 end
 
 -- Whether the name is the keyword in another case, with separators, or with one letter wrong, missing, added or swapped.
@@ -82,59 +62,78 @@ function Compiler:note_unknown(name, location)
   self.unknown[name], self.unknown_count = true, self.unknown_count + 1
   for _, keyword in ipairs(KEYWORDS) do
     if resembles(name, keyword.name) then
-      local place = (location .. "/" .. values.escaped(name)):gsub("[^/]+", values.shown)
-      return table.insert(self.warnings, place .. " is not a keyword and checks nothing; did you mean " .. keyword.name .. "?")
+      local text = "is not a keyword and checks nothing; did you mean " .. keyword.name .. "?"
+      return table.insert(self.warnings, about(location .. "/" .. values.escaped(name), text))
     end
+  end
+end
+
+-- Keeps the first place of a keyword that could change a verdict, but is not checked.
+function Compiler:note_unchecked(name, location)
+  self.unchecked[name] = self.unchecked[name] or about(location .. "/" .. name, "cannot be checked")
+end
+
+-- Notes what the author of a schema expects in vain. `keywords` are those of its keywords that count.
+function Compiler:note_ignored(schema, keywords, location, dialect)
+  for name, argument in next, schema do
+    if not dialect.metaschema.properties[name] then
+      local could_decide = dialects.could_decide[name]
+      if could_decide and could_decide(argument, schema) then self:note_unchecked(name, location) end
+      if not (RANKS[name] or dialects.current.metaschema.properties[name]) then self:note_unknown(name, location) end
+    end
+  end
+  -- `nullable` only widens `type`. Without that, tools disagree on whether null must satisfy the subschemas.
+  if schema.nullable == true and not keywords.type and (schema["$ref"] or schema.allOf or schema.anyOf or schema.oneOf) then
+    self:note_unchecked("nullable", location)
   end
 end
 
 -- ---- resources ----
 
--- The vocabularies of the dialect that `$schema` names.
-function Compiler:vocabularies(name, location)
-  local dialect = uri.resolve("", name)
-  if dialect == DIALECT then return VOCABULARIES end
-  if METASCHEMAS[dialect] then return DRAFT_07_VOCABULARIES end
-  local document = self.find(dialect)
-  if type(document) ~= "table" then
-    invalid(location, "must be " .. DIALECT .. ", " .. DRAFT_07 .. "#, or one of the given schemas")
-  end
-  check_form(document, dialect .. "#", VOCABULARIES)
-  if not document["$vocabulary"] then return VOCABULARIES end
-  local vocabularies = { core = true }
+-- The dialect that `$schema` names.
+function Compiler:dialect(name, location)
+  name = uri.resolve("", name)
+  if dialects.at(name) then return dialects.at(name) end
+  local document = self.find(name)
+  if type(document) ~= "table" then invalid(location, "must name draft 4, 6, 7, 2019-09 or 2020-12, or one of the given schemas") end
+  local is_2019 = tostring(document["$schema"]):find("/draft/2019-09/", 1, true)
+  local base = is_2019 and dialects.at(uri.resolve("", document["$schema"])) or dialects.current
+  check_form(document, name .. "#", base)
+  if not document["$vocabulary"] then return base end
+  local vocabularies, prefix = { core = true }, "https://json-schema.org/" .. base.name .. "/vocab/"
   for _, vocabulary in ipairs(values.names(document["$vocabulary"])) do
-    local short = vocabulary:sub(#VOCABULARY_PREFIX + 1)
-    if VOCABULARIES[short] and vocabulary == VOCABULARY_PREFIX .. short then
+    local short = vocabulary:sub(#prefix + 1)
+    if VOCABULARIES[short] and vocabulary == prefix .. short then
       vocabularies[short] = true
     elseif document["$vocabulary"][vocabulary] then
       invalid(location, "requires the unsupported vocabulary " .. values.shown(vocabulary))
     end
   end
-  return vocabularies
+  if is_2019 then vocabularies.unevaluated = vocabularies.applicator end
+  return { name = base.name, metaschema = base.metaschema, vocabularies = vocabularies }
 end
 
--- `outer` is the enclosing resource. For a document it has only `uri` and `vocabularies`.
+-- `outer` is the enclosing resource. For a document it has only `uri` and `dialect`.
 function Compiler:add_resource(schema, location, outer)
   local keywords = type(schema) == "table" and schema or {}
-  local vocabularies = outer.vocabularies
-  if type(keywords["$schema"]) == "string" then
-    vocabularies = self:vocabularies(keywords["$schema"], location .. "/$schema")
-  end
+  local dialect = outer.dialect
+  if type(keywords["$schema"]) == "string" then dialect = self:dialect(keywords["$schema"], location .. "/$schema") end
   -- The check of a document covers its parts in the same dialect.
-  if not outer.schema or vocabularies ~= outer.vocabularies then check_form(schema, location, vocabularies) end
+  if not outer.schema or dialect ~= outer.dialect then check_form(schema, location, dialect) end
+  local id = dialect.name == "draft-04" and keywords.id and "id" or "$id"
   local resource = {
-    uri = uri.resolve(outer.uri, keywords["$id"] or ""), location = location, schema = schema,
-    vocabularies = vocabularies, anchors = {}, dynamic_anchors = {},
+    uri = uri.resolve(outer.uri, type(keywords[id]) == "string" and keywords[id] or ""), location = location, schema = schema,
+    dialect = dialect, anchors = {}, dynamic_anchors = {},
   }
-  if self.resources[resource.uri] then invalid(location .. "/$id", "is the id of another schema") end
+  if self.resources[resource.uri] then invalid(location .. "/" .. id, "is the id of another schema") end
   self.resources[resource.uri] = resource
   return resource
 end
 
--- A document without `$schema` has the given vocabularies.
-function Compiler:add_document(schema, name, vocabularies)
+-- A document without `$schema` has the given dialect.
+function Compiler:add_document(schema, name, dialect)
   local location = name .. "#"
-  local resource = self:add_resource(schema, location, { uri = name, vocabularies = vocabularies })
+  local resource = self:add_resource(schema, location, { uri = name, dialect = dialect })
   self.resources[name] = resource
   return self:node(schema, location, resource)
 end
@@ -166,7 +165,7 @@ function Compiler:children(keyword, argument, node)
     if keyword.in_place then self:add_edge(node, built) end
     return built
   end
-  -- In draft-07, `items` can also be a list, and `dependencies` can have arrays of names.
+  -- In earlier dialects, `items` can also be a list, and `dependencies` can have arrays of names.
   if keyword.holds == "schema" and not json.is_array(argument) then return child(argument, "") end
   local children = {}
   if keyword.holds ~= "map" then
@@ -180,12 +179,12 @@ function Compiler:children(keyword, argument, node)
 end
 
 function Compiler:add_steps(node, schema)
-  local ranks = {}
+  local ranks, vocabularies = {}, node.resource.dialect.vocabularies or VOCABULARIES
   for name in next, schema do ranks[#ranks + 1] = RANKS[name] end
   table.sort(ranks)
   for i = 1, #ranks do
     local keyword = KEYWORDS[ranks[i]]
-    if node.resource.vocabularies[keyword.vocabulary] then
+    if vocabularies[keyword.vocabulary] then
       local argument = schema[keyword.name]
       if keyword.holds then
         argument = self:children(keyword, argument, node)
@@ -210,16 +209,16 @@ function Compiler:node(schema, location, resource)
   if schema == false then
     node[1] = { operation = "never", types = TYPES.any, node = node, text = "is not allowed" }
   elseif schema ~= true then
-    local keywords = effective_keywords(schema, resource.vocabularies)
+    local keywords = dialects.keywords(schema, resource.dialect)
     if keywords["$id"] and location ~= resource.location then
       node.resource, node.has_id = self:add_resource(schema, location, resource), true
-      keywords = effective_keywords(schema, node.resource.vocabularies)
+      keywords = dialects.keywords(schema, node.resource.dialect)
     end
     if keywords["$anchor"] then add_anchor(node, "$anchor", keywords["$anchor"]) end
     if keywords["$dynamicAnchor"] then add_anchor(node, "$dynamicAnchor", keywords["$dynamicAnchor"]) end
-    for name in next, schema do
-      if not (RANKS[name] or metaschemas.current.properties[name]) then self:note_unknown(name, location) end
-    end
+    -- It is a dynamic anchor without a name, which is the fragment of `"$recursiveRef": "#"`.
+    if keywords["$recursiveAnchor"] and location == node.resource.location then node.resource.dynamic_anchors[""] = node end
+    self:note_ignored(schema, keywords, location, node.resource.dialect)
     self:add_steps(node, keywords)
   end
   return node
@@ -253,7 +252,7 @@ function Compiler:target(resource, fragment)
   -- The pointer leads below an unknown keyword, as in "#/components/schemas/user".
   local schema = values.at(resource.schema, fragment)
   if schema == nil then return nil end
-  check_form(schema, location, resource.vocabularies)
+  check_form(schema, location, resource.dialect)
   return self:node(schema, location, resource)
 end
 
@@ -264,7 +263,7 @@ function Compiler:link(reference)
     invalid(reference.node.location .. "/" .. reference.keyword, "finds no schema at " .. values.shown(reference.text))
   end
   reference.targets[1] = target
-  if reference.keyword == "$dynamicRef" and resource.dynamic_anchors[fragment] then
+  if reference.keyword ~= "$ref" and resource.dynamic_anchors[fragment] then
     reference.dynamic_anchor = fragment
   else
     self:add_edge(reference.node, target)
@@ -279,10 +278,11 @@ function Compiler:link_all()
       loaded = loaded + 1
       local name = references[loaded].uri
       if not self.resources[name] then
-        local document = self.find(name)
-        local is_draft07 = document ~= nil and references[loaded].node.resource.vocabularies.draft07
-        if document == nil then document = METASCHEMAS[name] end
-        if document ~= nil then self:add_document(document, name, is_draft07 and DRAFT_07_VOCABULARIES or VOCABULARIES) end
+        local document, dialect = self.find(name), references[loaded].node.resource.dialect
+        -- The vocabularies that a metaschema has chosen hold only for the documents that name it.
+        if dialect.vocabularies then dialect = dialects.current end
+        if document == nil and dialects.at(name) then document, dialect = dialects.at(name).metaschema, dialects.current end
+        if document ~= nil then self:add_document(document, name, dialect) end
       end
     end
     self:link(reference)
@@ -308,17 +308,17 @@ function Compiler:check_loops()
   for _, node in ipairs(self.sources) do visit(node, 0) end
 end
 
--- Returns the program of a decoded schema. `find(uri)` returns another decoded schema, or nil. Adds its
--- warnings to the list `warnings`.
-function compile(schema, find, warnings)
+-- Returns the program of a decoded schema, a list of warnings, and a message for each keyword that is not checked.
+-- `find(uri)` returns another decoded schema, or nil. The options are those of json.schema.
+function compile(schema, find, options)
   local compiler = setmetatable({
-    find = find, resources = {}, nodes = {}, list = {}, references = {}, expressions = {}, edges = {}, sources = {},
-    unknown = {}, unknown_count = 0, warnings = warnings or {},
+    find = find, options = options, resources = {}, nodes = {}, list = {}, references = {}, expressions = {}, edges = {},
+    sources = {}, unknown = {}, unknown_count = 0, warnings = {}, unchecked = {},
   }, Compiler)
-  compiler:add_document(schema, "", VOCABULARIES)
+  compiler:add_document(schema, "", dialects.current)
   compiler:link_all()
   compiler:check_loops()
-  return modules.native.assemble(compiler.list)
+  return modules.native.assemble(compiler.list), compiler.warnings, compiler.unchecked
 end
 
 return compile

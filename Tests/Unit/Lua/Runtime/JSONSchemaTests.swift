@@ -152,7 +152,7 @@ import Testing
             local check = json.schema({ ['$schema'] = 'plain', minimum = 5, items = false }, { schemas = schemas })
             eq(check('1'), nil) eq(check('[1]'), '/0 is not allowed (rule #/items)')
             invalid({ ['$schema'] = 'exotic' }, '#/$schema requires the unsupported vocabulary x', { schemas = schemas })
-            invalid({ ['$schema'] = 'http://json-schema.org/draft-04/schema#' }, '#/$schema must be https://json-schema.org/')
+            invalid({ ['$schema'] = 'http://json-schema.org/draft-03/schema#' }, '#/$schema must name draft 4, 6, 7,')
             """#)
     }
 
