@@ -29,6 +29,8 @@ test("each dialect gives its keywords their meaning", function(t)
     { DRAFT_4, '"maximum": 1, "exclusiveMaximum": true, "exclusiveMinimum": true', "0", "1" },
     { DRAFT_4, '"type": "integer"', "12345678901234567890123", "1.0", '"1"' },
     { DRAFT_4, '"not": {"$ref": "a#b"}, "definitions": {"a": {"id": "a", "not": {"id": "#b", "enum": [1]}}}', "2", "1" },
+    { DRAFT_4, '"$ref": "' .. DRAFT_4 .. '/definitions/stringArray"', '["a"]', "[1]" },
+    { DRAFT_4, [["pattern": "^[\\w-.]+$"]], '"a-b.c"', '"a,b"' },
     { DRAFT_6, '"type": "integer", "exclusiveMinimum": 0', "1.0", "0" },
     { DRAFT_2019, '"properties": {"n": {"type": "integer"}}', '{"n": 3}', '{"n": "3"}' },
     { DRAFT_2019, '"items": [true], "contains": {"const": 1}, "unevaluatedItems": false', "[1]", "[0]", "[0, 1]" },

@@ -63,7 +63,15 @@ local function metaschema(version, schema)
   if version == 2020 then
     add(keywords, { ["$dynamicRef"] = text, ["$anchor"] = anchor, ["$dynamicAnchor"] = anchor, prefixItems = list(schema), items = schema })
   end
-  return { ["$dynamicAnchor"] = schema["$dynamicRef"] and "meta", type = { "object", "boolean" }, properties = keywords }
+  -- Schemas such as Swagger's refer to these parts of the official documents.
+  local definitions = version <= 7 and {
+    positiveInteger = count, positiveIntegerDefault0 = count, nonNegativeInteger = count, nonNegativeIntegerDefault0 = count,
+    schemaArray = list(schema), simpleTypes = type_name, stringArray = names,
+  } or nil
+  return {
+    ["$dynamicAnchor"] = schema["$dynamicRef"] and "meta", type = { "object", "boolean" },
+    properties = keywords, definitions = definitions,
+  }
 end
 
 local itself = { ["$ref"] = "#" }

@@ -46,6 +46,8 @@ local function translate(pattern)
       local token = pattern:match("^[^\\%[%].]+", at) or pattern:match("^\\.", at)
         or replacements == OUTSIDE_CLASS and pattern:match("^%[%^?%]", at) or pattern:sub(at, at)
       part, after = replacements[token] or token, at + #token
+      -- Many schemas have a class such as [\w-.], whose hyphen JavaScript takes literally outside Unicode mode.
+      if replacements == INSIDE_CLASS and pattern:find("^\\[dDsSwW]%-", at) then part, after = part .. "\\-", after + 1 end
       if token == "[" then replacements = INSIDE_CLASS end
       if token == "]" then replacements = OUTSIDE_CLASS end
     end
