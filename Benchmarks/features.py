@@ -47,6 +47,21 @@ def features(make: Callable[..., Cluster], meter: Any) -> None:
     index(make, meter, puts)
     kubernetes_events(make, meter, puts)
     audit_to_a_webhook(make, meter, puts[:1000])
+    scrape_of_plugins(make, meter)
+
+
+def scrape_of_plugins(make: Callable[..., Cluster], meter: Any) -> None:
+    with tempfile.TemporaryDirectory() as directory:
+        plugin = Path(directory, "series.lua")
+        plugin.write_text("""
+            declare { metrics = { calls_total = { type = "counter", labels = { "team", "service" }, max_series = 10000 } } }
+            return { admit_validate = function() end, init = function()
+              for i = 1, 10000 do metric.calls_total:inc(i, "team-" .. i % 100, "service-" .. i) end
+            end }""")
+        bindings = f'[[plugin]]\nname = "series"\npath = "{plugin}"\nbudget = {{ instructions = 10000000, time = "1s" }}\n'
+        with configured(make, bindings) as cluster, meter.on(cluster)("100 scrapes with 10,000 series of plugins (etcd: without)"):
+            for _ in range(100):
+                assert len(cluster.page("/metrics")) > (500_000 if cluster.is_moonraft else 0)
 
 
 def index(make: Callable[..., Cluster], meter: Any, puts: list[Any]) -> None:

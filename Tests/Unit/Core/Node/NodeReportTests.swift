@@ -83,8 +83,8 @@ import Testing
             took: .seconds(5))
         var seconds: [String: Double] = [:]
         for kind in Command.Kind.allCases {
-            for succeeded in [true, false] where durations[kind, succeeded: succeeded].snapshot.sumSeconds > 0 {
-                seconds["\(kind) \(succeeded)"] = durations[kind, succeeded: succeeded].snapshot.sumSeconds
+            for succeeded in [true, false] where durations[kind, succeeded: succeeded].snapshot.sum > 0 {
+                seconds["\(kind) \(succeeded)"] = durations[kind, succeeded: succeeded].snapshot.sum
             }
         }
         #expect(seconds == ["put true": 2, "put false": 1, "importData true": 1])

@@ -90,8 +90,8 @@ import Testing
         numbers += [sum.started, sum.handled, sum.messagesReceived, sum.messagesSent, sum.rejections].compactMap(
             \.first)
         #expect(numbers == (1...13).map { UInt64(2 * $0) })
-        #expect([true, false].map { sum.durations.doubling(method, isOK: $0).sumSeconds } == [1, 4])
-        #expect(sum.durations.decimal(method).sumSeconds == 5 && sum.durations.decimal(method).counts.reduce(0, +) == 4)
+        #expect([true, false].map { sum.durations.doubling(method, isOK: $0).sum } == [1, 4])
+        #expect(sum.durations.decimal(method).sum == 5 && sum.durations.decimal(method).counts.reduce(0, +) == 4)
     }
 
     @Test func timeoutsHaveSixUnits() {
