@@ -17,7 +17,7 @@ extension ServedNode {
             try PluginBinding.parse((table["plugin"]?.array ?? []).compactMap(\.table)),
             for: .reload(how: "test", by: PluginIdentity()))
         // The plugin thread responds to a scrape only after it has started the new feeds.
-        _ = try engine().metricsText(on: try #require(server.rpc.loops.first).eventLoop).wait()
+        try engine().collectMetrics(on: try #require(server.rpc.loops.first).eventLoop).wait()
     }
 
     /// The lines of a file of the plugin, as soon as there are so many.

@@ -2,6 +2,7 @@
 // Method: scripts that try the values on both sides of each limit.
 
 import MoonraftCryptography
+import MoonraftMetrics
 import Testing
 
 @testable import MoonraftPluginFixture
@@ -159,22 +160,30 @@ import Testing
                 metrics.h = { type = "histogram", buckets = [1, 2] }
                 metrics.unused = { type = "gauge" }
                 """)
-        let id = (name: "plugin", value: "p")
-        func counted(_ x: String, _ y: String, _ value: Double) -> MetricSample {
-            MetricSample(labels: [id, ("x", x), ("y", y)], value: value)
-        }
-        let counters = [
-            counted("a", "b", 1), counted("ab", "", 2), counted(String(repeating: "l", count: 128), "7", 3),
-        ]
-        let expected = [
-            MetricFamily(name: "moonraft_c_total", kind: .counter, help: "Help.", samples: counters),
-            MetricFamily(name: "moonraft_g", kind: .gauge, help: "", samples: [.init(labels: [id], value: 2)]),
-            MetricFamily(
-                name: "moonraft_h", kind: .histogram, help: "", bounds: [1, 2],
-                samples: [.init(labels: [id], value: 7, buckets: [1, 3, 4])]),
-            MetricFamily(name: "moonraft_unused", kind: .gauge, help: "", samples: [.init(labels: [id], value: 0)]),
-        ]
-        #expect(loop.set.metricFamilies() == expected)
+        var page = Exposition()
+        for family in loop.set.metricFamilies() { page.write(family) }
+        #expect(
+            page.text.replacing("moonraft_", with: "").replacing(" \n", with: "\n") == """
+                # HELP c_total Help.
+                # TYPE c_total counter
+                c_total{plugin="p",x="a",y="b"} 1
+                c_total{plugin="p",x="ab",y=""} 2
+                c_total{plugin="p",x="\(String(repeating: "l", count: 128))",y="7"} 3
+                # HELP g
+                # TYPE g gauge
+                g{plugin="p"} 2
+                # HELP h
+                # TYPE h histogram
+                h_bucket{plugin="p",le="1"} 1
+                h_bucket{plugin="p",le="2"} 3
+                h_bucket{plugin="p",le="+Inf"} 4
+                h_sum{plugin="p"} 7
+                h_count{plugin="p"} 4
+                # HELP unused
+                # TYPE unused gauge
+                unused{plugin="p"} 0
+
+                """)
     }
 
     @Test func functionsOfMissingCapabilitiesAreAbsent() throws {
