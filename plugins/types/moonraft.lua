@@ -45,7 +45,7 @@
 ---@alias moonraft.metric_rule {value: "operations"|"written_bytes"|"seconds", labels: ("prefix"|"kind"|"result"|"rpc"|"stage")[]?, prefixes: string[]?, except: moonraft.rpc[]?}
 ---@alias moonraft.format_record {id: string, time: string, microseconds: integer, json: string, event: string}
 ---@alias moonraft.response {status: integer, body: string}
----@alias moonraft.verdict "accepted"|"retry"|"rejected"
+---@alias moonraft.verdict "accepted"|"retry"|"rejected"|"abandoned"
 ---@alias moonraft.level "none"|"metadata"|"keys"|"keys+hash"|"full"
 ---@alias moonraft.record_rule {level: moonraft.level, rpcs: moonraft.rpc[]?, prefixes: string[]?, users: string[]?, roles: string[]?, denied: boolean?}
 ---@alias moonraft.record_options {level: moonraft.level?, rules: moonraft.record_rule[]?, hash_key: moonraft.secret?, key_hash: string[]?, extra: table?, max_bytes: integer?}
@@ -292,10 +292,11 @@ function json.is_array(value) end
 ---@return fun(text: string): string?
 function json.shape(fields, closed) end
 
----A function that returns how a document violates a JSON Schema, or nil; nil and why if it is no schema. The third result warns of a misspelled keyword. With `decoded`, the function takes a value instead of a text. `schemas` has other schemas by URI for `$ref`; nothing is fetched. Messages never quote the document's values. Compiling 1 KB costs about 10,000 instructions and checking it 250 to 3,000, so compile a schema once.
+---A function that returns how a document violates a JSON Schema, or nil; nil and why if it is no schema. The third result warns of a misspelled keyword. The fourth names the keywords that are not checked although they could change a verdict, except those in `ignored`. With `formats`, the keyword `format` is checked. With `decoded`, the function takes a value instead of a text. `schemas` has other schemas by URI for `$ref`; nothing is fetched. Messages never quote the document's values. Compiling 1 KB costs about 10,000 instructions and checking it 250 to 3,000, so compile a schema once.
 ---@param schema string|table|boolean
----@param options? {decoded: boolean?, schemas: table<string, string|table|boolean>?}
+---@param options? {decoded: boolean?, formats: boolean?, ignored: string[]?, schemas: table<string, string|table|boolean>?}
 ---@return (fun(document: any): string?)?
+---@return string?
 ---@return string?
 ---@return string?
 function json.schema(schema, options) end
@@ -770,7 +771,7 @@ function jwt.keys(source, options) end
 ---@return moonraft.keys
 function jwt.discover(options) end
 
----The claims, or nil and the reason. The options are the expected `issuer` and `audience`, a `leeway` for clock skew (60 seconds by default), the claims to `require` (`exp` by default), and a `max_age` in seconds since `iat`. It supports `EdDSA`, `RS256`, `PS256`, `ES256` and `HS256`, and these four also with 384 and 512. An HS algorithm works only if the key set lists it in `algorithms`.
+---The claims, or nil and the reason. The options are the expected `issuer` and `audience`, a `leeway` for clock skew (60 seconds by default), the claims to `require` (`exp` by default), and a `max_age` in seconds since `iat`. It supports `Ed25519` (or `EdDSA`), `RS256`, `PS256`, `ES256` and `HS256`, and these four also with 384 and 512. An HS algorithm works only if the key set lists it in `algorithms`.
 ---
 ---May be called in authn, authz, admit_mutate, admit_validate, procedure. Needs the capability `jwt`.
 ---@param token moonraft.secret|string
