@@ -145,7 +145,8 @@ let sources: [Target] = [
         protobuf),
     library("EtcdAPI/APIOptions", imports: "Peering", "RPC", nio),
     library(
-        "EtcdAPI/RPC", imports: "Base", "CNGHTTP2", "Gzip", "Metrics", "Text", deque, heap, nio, nioHTTP1, nioLocks, nioPosix,
+        "EtcdAPI/RPC", imports: "Base", "CNGHTTP2", "Gzip", "Metrics", "Text", deque, heap, nio, nioHTTP1, nioLocks,
+        nioPosix,
         nioWebSocket),
 
     // Server: the settings, the interface of modules, and the process that puts a member together.
@@ -256,7 +257,8 @@ let tests: [Target] = [
         "PluginRuntime", "PluginTools", "RPC", "StateMachine", "Wire", logging),
     suite(
         "Lua/Runtime", imports: "AuditSearch", "Base", "CLua", "CPlainLua", "CSupport", "Cryptography", "KVCodec",
-        "Logging", "MVCC", "Metrics", "PluginFixture", "PluginRuntime", "PluginSinks", "PluginTools", "RPC", "StateMachine",
+        "Logging", "MVCC", "Metrics", "PluginFixture", "PluginRuntime", "PluginSinks", "PluginTools", "RPC",
+        "StateMachine",
         "TOML", "TestBasics", "Text"),
     suite("Lua/Sinks", imports: "Cryptography", "PluginFixture", "PluginRuntime", "PluginSinks", "PluginTools", "Text"),
     suite("Lua/Tools", imports: "PluginFixture", "PluginRuntime", "PluginTools", "TOML", "TestBasics", "Text"),

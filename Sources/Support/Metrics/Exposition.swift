@@ -27,7 +27,9 @@ package struct Metric: Sendable, Hashable, CustomStringConvertible {
     package var description: String { name }
 
     /// The names that it takes on a page.
-    package var seriesNames: [String] { [name] + (type == .histogram ? ["_bucket", "_sum", "_count"].map { name + $0 } : []) }
+    package var seriesNames: [String] {
+        [name] + (type == .histogram ? ["_bucket", "_sum", "_count"].map { name + $0 } : [])
+    }
 }
 
 // moonctl reads these from the page, and cannot import their component.

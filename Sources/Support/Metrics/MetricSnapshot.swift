@@ -14,7 +14,9 @@ package struct MetricSnapshot: Sendable {
             for sample in family.samples {
                 if var histogram = sample.histogram {
                     histogram.native = nil
-                    if histogram.count > 0 { histograms[family.name, default: [:]][Labels(labels: sample.labels)] = histogram }
+                    if histogram.count > 0 {
+                        histograms[family.name, default: [:]][Labels(labels: sample.labels)] = histogram
+                    }
                 } else if sample.value != 0 || family.metric.type != .counter {
                     values[family.name, default: [:]][Labels(labels: sample.labels)] = sample.value
                 }

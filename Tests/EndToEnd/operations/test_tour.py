@@ -42,8 +42,9 @@ def test_the_four_uses_of_the_readme_work_together_in_one_file(tmp_path):
                 client.put(b"/teams/blue/%d" % number, b"")
             assert "at most 100 keys" in tour.ctl("put", "/teams/blue/surplus", "1", check=False).stderr
             eventually(lambda: any(b"/teams/blue/surplus" in request.body for request in collector.requests))
-            with urllib.request.urlopen("http://%s/metrics" % tour.address) as response:
-                assert b'moonraft_prefix_keys{plugin="metrics",prefix="/teams/"} 100\n' in response.read()
+            series = 'moonraft_prefix_keys{plugin="metrics",prefix="/teams/"}'
+            pages = ["http://127.0.0.1:%s/metrics" % tour.ports[port] for port in ("12379", "22379", "32379")]
+            eventually(lambda: sum(urllib.request.urlopen(page).read().decode().count(series + " 100\n") for page in pages) == 1)
 
 
 def test_the_cluster_script_fails_and_says_why_if_no_member_starts(tmp_path):

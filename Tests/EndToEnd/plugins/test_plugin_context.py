@@ -50,8 +50,10 @@ capabilities = ["kv.read", "metrics", "state"]
 type = "counter"
 [metrics.kept]
 type = "gauge"
+every_member = true
 [metrics.oldest_seconds]
 type = "gauge"
+every_member = true
 """
 STAMP = """
 return { admit_mutate = function(req, id)

@@ -201,12 +201,14 @@ package final class MaintenanceDurations: Sendable {
     /// From the request until the last deletion is on disk.
     package let compaction = DurationHistogram(HistogramBuckets(start: 0.1, factor: 2, count: 14), unitsPerSecond: 1000)
     /// Ticks in which a compaction has worked on the index.
-    package let indexCompactionStep = DurationHistogram(HistogramBuckets(start: 0.0005, factor: 2, count: 14), unitsPerSecond: 1000)
+    package let indexCompactionStep = DurationHistogram(
+        HistogramBuckets(start: 0.0005, factor: 2, count: 14), unitsPerSecond: 1000)
     /// Unix time of the end of the last compaction; 0 before the first.
     package let lastCompactionSeconds = Atomic<Int>(0)
 
     /// Commits with deletions. Written by the backend thread.
-    package let compactionCommit = DurationHistogram(HistogramBuckets(start: 0.001, factor: 2, count: 13), unitsPerSecond: 1000)
+    package let compactionCommit = DurationHistogram(
+        HistogramBuckets(start: 0.001, factor: 2, count: 13), unitsPerSecond: 1000)
 
     // Written by the log thread. The database is the snapshot, so the log only records its index.
     /// The whole job: the record, and the deletion of older segments.

@@ -68,7 +68,9 @@ extension ByteWriter {
         varint(value)
     }
 
-    fileprivate mutating func signed(_ field: UInt32, _ value: Int) { present(field, UInt64(bitPattern: Int64((value << 1) ^ (value >> 63)))) }
+    fileprivate mutating func signed(_ field: UInt32, _ value: Int) {
+        present(field, UInt64(bitPattern: Int64((value << 1) ^ (value >> 63))))
+    }
 
     fileprivate mutating func double(_ field: UInt32, _ value: Double) {
         tag(field, 1)

@@ -30,7 +30,8 @@ final class MetricsPage {
     /// The form in which a scraper wants the page.
     struct Format: Hashable {
         static let text = "text/plain; version=0.0.4; charset=utf-8"
-        static let protobuf = "application/vnd.google.protobuf; proto=io.prometheus.client.MetricFamily; encoding=delimited"
+        static let protobuf =
+            "application/vnd.google.protobuf; proto=io.prometheus.client.MetricFamily; encoding=delimited"
 
         let isProtobuf: Bool
         let isCompressed: Bool
@@ -75,7 +76,8 @@ final class MetricsPage {
     }
 
     func serve(_ request: HTTPRequest, _ responder: HTTPResponder) {
-        let format = Format(accept: request.header("accept") ?? "", acceptEncoding: request.header("accept-encoding") ?? "")
+        let format = Format(
+            accept: request.header("accept") ?? "", acceptEncoding: request.header("accept-encoding") ?? "")
         let scrape = Scrape(responder: responder, format: format)
         let connection = Flow(sender: String(UInt(bitPattern: ObjectIdentifier(request.share))))
         let dropped = waiting.offer(scrape, to: connection, within: Self.queueLimits)
@@ -114,7 +116,10 @@ final class MetricsPage {
         }
         for (format, scrapes) in Dictionary(grouping: scrapes, by: \.format) {
             var body = format.isProtobuf ? page.protobuf : page.bytes
-            var headers = [("Content-Type", format.isProtobuf ? Format.protobuf : Format.text), ("Vary", "Accept, Accept-Encoding")]
+            var headers = [
+                ("Content-Type", format.isProtobuf ? Format.protobuf : Format.text),
+                ("Vary", "Accept, Accept-Encoding"),
+            ]
             if format.isCompressed, let compressed = Gzip.deflate(body) {
                 body = compressed
                 headers.append(("Content-Encoding", "gzip"))

@@ -27,13 +27,17 @@ private enum PluginFile {
     static func manifest(of package: PluginPackage) throws(PluginError) -> String {
         // A file without `declare` runs to its end, and may use its counters.
         let counters = usedCounters(in: package)
-        let declared = try load(package, metrics: .map(counters), stopsAtDeclaration: true).functions.context.declaration ?? .map([])
+        let declared =
+            try load(package, metrics: .map(counters), stopsAtDeclaration: true).functions.context.declaration
+            ?? .map([])
         guard var pairs = declared.pairs else { throw error(package, "declare takes a table with named fields") }
         if let key = givenKeys.first(where: { declared[$0] != nil }) {
             throw error(package, "declare: only a directory with \(PluginManifest.fileName) can have \(key)")
         }
         var metrics = declared["metrics"] ?? .map([])
-        if let own = metrics.pairs { metrics = .map(own + counters.filter { counter in !own.contains { $0.key == counter.key } }) }
+        if let own = metrics.pairs {
+            metrics = .map(own + counters.filter { counter in !own.contains { $0.key == counter.key } })
+        }
         let vm = try load(package, metrics: metrics, stopsAtDeclaration: false)
         func set(_ key: String, _ value: LuaValue) {
             pairs.removeAll { $0.key.string == key }
@@ -59,7 +63,9 @@ private enum PluginFile {
     /// `metric.NAME_total` needs no declaration, unless it has labels.
     private static func usedCounters(in package: PluginPackage) -> [LuaValue.Pair] {
         let tokens = LuaLexer.tokens(package.code.first?.bytes ?? []).filter { $0.kind != .text }.map(\.text)
-        let names = tokens.indices.dropFirst(2).filter { tokens[$0 - 2] == "metric" && tokens[$0 - 1] == "." }.map { tokens[$0] }
+        let names = tokens.indices.dropFirst(2).filter { tokens[$0 - 2] == "metric" && tokens[$0 - 1] == "." }.map {
+            tokens[$0]
+        }
         return Set(names.filter { $0.hasSuffix("_total") }).sorted().map {
             LuaValue.Pair($0, .table([("type", .text("counter")), ("help", .text("Counted by \(package.name).lua."))]))
         }
@@ -79,7 +85,9 @@ private enum PluginFile {
     }
 
     /// Runs the file in a VM that has all functions. At file scope, none of them has an effect.
-    private static func load(_ package: PluginPackage, metrics: LuaValue, stopsAtDeclaration: Bool) throws(PluginError) -> PluginVM {
+    private static func load(_ package: PluginPackage, metrics: LuaValue, stopsAtDeclaration: Bool) throws(PluginError)
+        -> PluginVM
+    {
         let everything: [LuaValue.Pair] = [
             .init("version", .text("0")), .init("writes", .array([.text("")])), .init("metrics", metrics),
             .init("hooks", .array(Rule.Kind.allCases.map { .text($0.rawValue) })),

@@ -17,7 +17,9 @@ extension PluginSet {
     var metricMistakes: [BindingMistake] {
         var owners = MetricOwners(environment)
         return declaredMetrics.compactMap { plugin, declaration in
-            let others = owners.claim(declaration, for: plugin.id).filter { $0.plugin == nil || $0.plugin != plugin.shadowOf }
+            let others = owners.claim(declaration, for: plugin.id).filter {
+                $0.plugin == nil || $0.plugin != plugin.shadowOf
+            }
             return others.first.map { plugin.mistake("metrics.\(declaration.name)", "\($0.text); choose another name") }
         }
     }
@@ -176,14 +178,19 @@ private struct MetricOwners {
     mutating func claim(_ declaration: MetricDeclaration, for plugin: String) -> [Conflict] {
         let names = declaration.metric.seriesNames
         let conflicts = names.compactMap { name -> Conflict? in
-            if ofMember.contains(name) { return Conflict(plugin: nil, text: "\(name) is a metric of the member itself") }
+            if ofMember.contains(name) {
+                return Conflict(plugin: nil, text: "\(name) is a metric of the member itself")
+            }
             guard let (owner, other) = ofPlugins[name] else { return nil }
             let isAlike = other.name == declaration.name && other.kind == declaration.kind
             if isAlike && other.buckets == declaration.buckets { return nil }
             let what = isAlike ? "with other buckets" : "for the \(other.kind.rawValue) \(other.name)"
-            return Conflict(plugin: owner, text: "the plugin \"\(owner)\" has \(name) \(what)", differsOnlyInBuckets: isAlike)
+            return Conflict(
+                plugin: owner, text: "the plugin \"\(owner)\" has \(name) \(what)", differsOnlyInBuckets: isAlike)
         }
-        if conflicts.isEmpty { for name in names where ofPlugins[name] == nil { ofPlugins[name] = (plugin, declaration) } }
+        if conflicts.isEmpty {
+            for name in names where ofPlugins[name] == nil { ofPlugins[name] = (plugin, declaration) }
+        }
         return conflicts
     }
 }

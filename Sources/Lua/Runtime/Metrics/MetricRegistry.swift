@@ -159,7 +159,9 @@ struct SeriesTable {
     }
 
     /// - Parameter hint: where the series probably is, which saves hashing its key.
-    mutating func update(_ update: MetricRegistry.Update, _ value: Double, key: [UInt8], hint: Int? = nil, isOfStore: Bool = false) {
+    mutating func update(
+        _ update: MetricRegistry.Update, _ value: Double, key: [UInt8], hint: Int? = nil, isOfStore: Bool = false
+    ) {
         if isOfStore { self.isOfStore = true }
         let hint = hint ?? latest
         latest = hint < series.count && series[hint].key == key ? hint : place(key) ?? overflow()
@@ -190,7 +192,9 @@ struct SeriesTable {
     }
 
     private mutating func append(_ key: [UInt8]) -> Int {
-        let values = key.split(separator: 0xFF, omittingEmptySubsequences: false).map { String(decoding: $0, as: UTF8.self) }
+        let values = key.split(separator: 0xFF, omittingEmptySubsequences: false).map {
+            String(decoding: $0, as: UTF8.self)
+        }
         var new = Series(key: key, labels: [("plugin", plugin)] + Array(zip(declaration.labels, values)))
         if declaration.kind == .histogram {
             let counts = [UInt64](repeating: 0, count: declaration.buckets.count + 1)

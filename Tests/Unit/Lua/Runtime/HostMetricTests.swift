@@ -68,7 +68,8 @@ import Testing
         let expected = Histogram(
             bounds: [1e-6, 2e-6, 5e-6, 1e-5, 2.5e-5, 5e-5, 1e-4, 2.5e-4, 5e-4, 1e-3, 5e-3, 0.05],
             counts: [1, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 1], sum: 0.5)
-        #expect(family.samples.map(\.histogram) == [expected] && family.samples[0].labels.map(\.value) == ["p", "authz"])
+        #expect(
+            family.samples.map(\.histogram) == [expected] && family.samples[0].labels.map(\.value) == ["p", "authz"])
     }
 
     @Test func theMemoryOfABindingIsThatOfItsLivingVMs() {

@@ -67,9 +67,10 @@ import Testing
     }
 
     @Test func recordsFindTheirSeriesAfterARemoval() throws {
-        let registry = MetricRegistry([
-            MetricDeclaration(name: "m", kind: .counter, help: "", labels: ["l"], buckets: [], maxSeries: 9)
-        ], of: "p")
+        let registry = MetricRegistry(
+            [
+                MetricDeclaration(name: "m", kind: .counter, help: "", labels: ["l"], buckets: [], maxSeries: 9)
+            ], of: "p")
         let keys = ["a", "b"].map { MetricRegistry.key([$0]) }
         let places = keys.compactMap { registry.place(0, key: $0) }
         registry.remove(0, key: keys[0])

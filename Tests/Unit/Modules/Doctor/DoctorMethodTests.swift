@@ -48,7 +48,8 @@ private final class Greeter: Module {
                 return response?.findings.filter { $0.check == "greets" }.map(\.text) ?? []
             }
             #expect(eventually { texts() == ["Ann was greeted."] })
-            #expect(try served.http("GET", "/metrics").body.contains(#"moonraft_check_failing{check="greets"}"#))
+            let series = #"moonraft_check_failing{check="greets"} 1"#
+            #expect(eventually { (try? served.http("GET", "/metrics").body.contains(series)) == true })
         }
     }
 }

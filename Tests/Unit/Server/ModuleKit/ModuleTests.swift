@@ -103,6 +103,7 @@ private final class Greeter: Module {
 
     @Test func aModuleAddsMetricsAndCanKeepItsMemberUnready() throws {
         try withNode(modules: [Greeter.self]) { served throws in
+            _ = try served.response(.greet, [])
             let page = try served.http("GET", "/metrics").body
             #expect(page.contains("\ntest_greeters 1\n") && page.contains("grpc_service=\"test.Greeter\""))
             #expect(try served.http("GET", "/readyz").status == 200)

@@ -10,7 +10,8 @@ import Testing
         exposition.write(.gauge("up", "A \"gauge\"."), 1)
         let histogram = Histogram(bounds: [0.5, 2], counts: [1, 0, 4], sum: 17.25)
         exposition.write(.histogram("h", "Help."), histograms: [([("a", "1"), ("b", "2")], histogram)])
-        exposition.write(.histogram("empty", "Help."), DurationHistogram(HistogramBuckets(start: 1, factor: 2, count: 2)))
+        exposition.write(
+            .histogram("empty", "Help."), DurationHistogram(HistogramBuckets(start: 1, factor: 2, count: 2)))
         #expect(
             exposition.text == """
                 # HELP up A "gauge".
@@ -54,17 +55,24 @@ import Testing
         #expect(histogram.native?.positive == [-8: 1, 0: 1, 1: 1, 8: 1])
         #expect(histogram.native?.negative == [16: 2] && histogram.native?.zeroCount == 1)
         let durations = DurationHistogram(HistogramBuckets(start: 0.001, factor: 2, count: 1), unitsPerSecond: 1000)
-        for duration in [Duration.zero, .milliseconds(1), .milliseconds(3), .seconds(1 << 30)] { durations.observe(duration) }
-        #expect(durations.snapshot.native?.positive == [0: 1, 13: 1, 176: 1] && durations.snapshot.native?.zeroCount == 1)
+        for duration in [Duration.zero, .milliseconds(1), .milliseconds(3), .seconds(1 << 30)] {
+            durations.observe(duration)
+        }
+        #expect(
+            durations.snapshot.native?.positive == [0: 1, 13: 1, 176: 1] && durations.snapshot.native?.zeroCount == 1)
     }
 
     @Test func nativeBucketsGetCoarserInsteadOfMore() throws {
         var histogram = Histogram(bounds: [], counts: [0], sum: 0, native: NativeBuckets())
         for exponent in -120...1020 {
-            for sign in [FloatingPointSign.plus, .minus] { histogram.observe(Double(sign: sign, exponent: exponent, significand: 1)) }
+            for sign in [FloatingPointSign.plus, .minus] {
+                histogram.observe(Double(sign: sign, exponent: exponent, significand: 1))
+            }
         }
         let native = try #require(histogram.native)
-        #expect(native.schema == -4 && native.positive.count == 72 && native.positive[1] == 16 && native.count == histogram.count)
+        #expect(
+            native.schema == -4 && native.positive.count == 72 && native.positive[1] == 16
+                && native.count == histogram.count)
     }
 
     @Test func aGaugeForgetsItsLastValue() {
