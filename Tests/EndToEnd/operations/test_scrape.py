@@ -79,6 +79,14 @@ def test_a_conflict_is_rejected_with_its_owner(member, tmp_path, second, owner):
     assert ('moonraft_size_count{plugin="second"}' in scrape(member)[1]) == (owner is None)
 
 
+def test_a_gauge_appears_when_it_is_set(member, tmp_path):
+    lua = 'declare { metrics = { size = { type = "gauge" } } } rule.validate("/", function() metric.size:set(0) end)'
+    assert apply(member, tmp_path, "sizes", lua).returncode == 0
+    assert 'moonraft_size{plugin="sizes"}' not in scrape(member)[1]
+    member.client().put(b"/key")
+    assert scrape(member)[1]['moonraft_size{plugin="sizes"}'] == 0
+
+
 def random_plugin(choose):
     """The metrics of a manifest, and an `init` that updates them."""
     manifest, updates = 'capabilities = ["metrics"]\n', []

@@ -230,6 +230,7 @@ def test_a_total_is_written_once_however_many_keys_change(start):
     ("validate", 'c.new.value = "x"', "only rule.mutate may edit a value"),
     ("mutate", "c.new.lease = 5", "a rule cannot change a lease"),
     ("mutate", 'c.new.json.a = 1; c.new.value = "2"', "edit either value or json"),
+    ("mutate", 'local d = c.new.json; c.new.value = "2"; d.a = 1', "edit either value or json"),
     ("mutate", "c.new.value = nil", "a rule cannot turn a put into a delete"),
     ("mutate", "c.new.value = 5", "wrong.lua:1: change.new.value must be a string"),
     ("mutate", 'c.value = "x"', "a rule cannot set change.value"),

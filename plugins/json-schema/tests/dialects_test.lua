@@ -29,6 +29,8 @@ test("each dialect gives its keywords their meaning", function(t)
     { DRAFT_4, '"maximum": 1, "exclusiveMaximum": true, "exclusiveMinimum": true', "0", "1" },
     { DRAFT_4, '"type": "integer"', "12345678901234567890123", "1.0", '"1"' },
     { DRAFT_4, '"not": {"$ref": "a#b"}, "definitions": {"a": {"id": "a", "not": {"id": "#b", "enum": [1]}}}', "2", "1" },
+    { DRAFT_4, '"id": "http://x.test/r#", "properties": {"a": {"id": "http://x.test/r#/a", "enum": [1]}}', '{"a": 1}', '{"a": 2}' },
+    { DRAFT_6, '"$id": "http://x.test/r", "not": {"$ref": "#b"}, "items": {"$id": "http://x.test/r#b", "const": 1}', "2", "1" },
     { DRAFT_4, '"$ref": "' .. DRAFT_4 .. '/definitions/stringArray"', '["a"]', "[1]" },
     { DRAFT_4, [["pattern": "^[\\w-.]+$"]], '"a-b.c"', '"a,b"' },
     { DRAFT_6, '"type": "integer", "exclusiveMinimum": 0', "1.0", "0" },

@@ -16,12 +16,19 @@ extension PluginSet {
     /// would make the whole page invalid. A shadow may differ from the version that it will replace.
     var metricMistakes: [BindingMistake] {
         var owners = MetricOwners(environment)
-        return declaredMetrics.compactMap { plugin, declaration in
-            let others = owners.claim(declaration, for: plugin.id).filter {
-                $0.plugin == nil || $0.plugin != plugin.shadowOf
+        var mistakes: [BindingMistake] = []
+        // Every pair is listed, so that removing one plugin never reveals a conflict that seems new.
+        for (plugin, declaration) in declaredMetrics {
+            var named = Set<String?>()
+            for conflict in owners.conflicts(of: declaration)
+            where (conflict.plugin == nil || conflict.plugin != plugin.shadowOf)
+                && named.insert(conflict.plugin).inserted
+            {
+                mistakes.append(plugin.mistake("metrics.\(declaration.name)", "\(conflict.text); choose another name"))
             }
-            return others.first.map { plugin.mistake("metrics.\(declaration.name)", "\($0.text); choose another name") }
+            owners.add(declaration, of: plugin.id)
         }
+        return mistakes
     }
 
     /// The series of the plugins' own metrics. Those that would make the page invalid are left out: a plugin stays in force
@@ -31,8 +38,10 @@ extension PluginSet {
     package func metricFamilies(isLeader: Bool = true) -> [MetricFamily] {
         var owners = MetricOwners(environment)
         var families = OrderedDictionary<String, MetricFamily>()
-        for (plugin, declaration) in declaredMetrics
-        where owners.claim(declaration, for: plugin.id).allSatisfy(\.differsOnlyInBuckets) {
+        for (plugin, declaration) in declaredMetrics {
+            let conflicts = owners.conflicts(of: declaration)
+            guard conflicts.allSatisfy({ $0.differsOnlyInBuckets && plugin.shadowOf == nil }) else { continue }
+            owners.add(declaration, of: plugin.id)
             families[declaration.name, default: MetricFamily(declaration.metric)].samples +=
                 plugin.metrics.samples(of: declaration.name, isLeader: isLeader)
         }
@@ -170,26 +179,28 @@ private struct MetricOwners {
     }
 
     private let ofMember: Set<String>
-    private var ofPlugins: [String: (plugin: String, declaration: MetricDeclaration)] = [:]
+    private var ofPlugins: [String: [(plugin: String, declaration: MetricDeclaration)]] = [:]
 
     init(_ environment: PluginEnvironment) { ofMember = environment.extensions.metricNames }
 
-    /// Takes the names of a metric's series, unless that leads to conflicts.
-    mutating func claim(_ declaration: MetricDeclaration, for plugin: String) -> [Conflict] {
-        let names = declaration.metric.seriesNames
-        let conflicts = names.compactMap { name -> Conflict? in
+    mutating func add(_ declaration: MetricDeclaration, of plugin: String) {
+        for name in declaration.metric.seriesNames { ofPlugins[name, default: []].append((plugin, declaration)) }
+    }
+
+    /// Who has a name of the metric's series for something else.
+    func conflicts(of declaration: MetricDeclaration) -> [Conflict] {
+        var conflicts: [Conflict] = []
+        for name in declaration.metric.seriesNames {
             if ofMember.contains(name) {
-                return Conflict(plugin: nil, text: "\(name) is a metric of the member itself")
+                conflicts.append(Conflict(plugin: nil, text: "\(name) is a metric of the member itself"))
             }
-            guard let (owner, other) = ofPlugins[name] else { return nil }
-            let isAlike = other.name == declaration.name && other.kind == declaration.kind
-            if isAlike && other.buckets == declaration.buckets { return nil }
-            let what = isAlike ? "with other buckets" : "for the \(other.kind.rawValue) \(other.name)"
-            return Conflict(
-                plugin: owner, text: "the plugin \"\(owner)\" has \(name) \(what)", differsOnlyInBuckets: isAlike)
-        }
-        if conflicts.isEmpty {
-            for name in names where ofPlugins[name] == nil { ofPlugins[name] = (plugin, declaration) }
+            for (owner, other) in ofPlugins[name] ?? [] {
+                let isAlike = other.name == declaration.name && other.kind == declaration.kind
+                if isAlike && other.buckets == declaration.buckets { continue }
+                let what = isAlike ? "with other buckets" : "for the \(other.kind.rawValue) \(other.name)"
+                let text = "the plugin \"\(owner)\" has \(name) \(what)"
+                conflicts.append(Conflict(plugin: owner, text: text, differsOnlyInBuckets: isAlike))
+            }
         }
         return conflicts
     }

@@ -7,6 +7,8 @@ enum RulePrelude {
         local change, changed_key, old, new
         -- The parts of the sides that have been used.
         local old_value, old_json, new_value, new_json
+        -- The document that an assigned value has replaced, and the text that it stood for.
+        local replaced_json, replaced_value
         -- Whether the running rule may edit `new`, and whether it has assigned a value.
         local may_edit, is_assigned
 
@@ -58,6 +60,7 @@ enum RulePrelude {
           elseif is_json_edited() and not is_decoded(part, new_json) then
             error("edit either value or json", 2)
           else
+            if new_json ~= nil then replaced_json, replaced_value = new_json, is_json_edited() and part or new.value or "" end
             new_value, new_json, is_assigned = part, nil, true
           end
         end
@@ -78,6 +81,11 @@ enum RulePrelude {
           if change.new ~= new then error("a rule cannot replace change.new", 0) end
           if not may_edit then return ... end
           if change.key ~= changed_key then error("a rule cannot set change.key", 0) end
+          if replaced_json ~= nil and replaced_json ~= new_json then
+            local is_kept = is_decoded(replaced_value, replaced_json) or is_decoded(new_value, replaced_json)
+            if not is_kept then error("edit either value or json", 0) end
+          end
+          replaced_json = nil
           if is_json_edited() then
             local is_json, text = pcall(json.encode, new_json)
             if not is_json then error("the rule has made change.new.json invalid: " .. text, 0) end
@@ -91,7 +99,7 @@ enum RulePrelude {
         local function in_request(fn, edits)
           return function(key, is_put, author)
             if key then
-              changed_key, old, old_value, old_json, new_value, new_json, is_assigned = key
+              changed_key, old, old_value, old_json, new_value, new_json, replaced_json, is_assigned = key
               new = is_put and setmetatable({}, New) or nil
               change = setmetatable({ key = key, new = new, author = author }, Change)
             end

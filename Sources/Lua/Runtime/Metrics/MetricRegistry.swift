@@ -34,8 +34,8 @@ package final class MetricRegistry: Sendable {
         tables = Mutex(
             declarations.map { declaration in
                 var table = SeriesTable(declaration, of: plugin)
-                // A metric without labels exists from the start, as 0.
-                if declaration.labels.isEmpty { _ = table.place([]) }
+                // Without labels, what counts exists from the start, as 0. The value of a gauge is unknown until it is set.
+                if declaration.labels.isEmpty, declaration.kind != .gauge { _ = table.place([]) }
                 return table
             })
     }

@@ -201,6 +201,12 @@ function Compiler:add_steps(node, schema)
   end
 end
 
+-- Up to draft 7, an id can name a place in the enclosing resource by its full URI and a fragment.
+local function names_a_place(schema, id, resource)
+  local written = schema[resource.dialect.name == "draft-04" and "id" or "$id"]
+  return resource.dialect.translate and written:find("#.") and uri.resolve(resource.uri, id) == resource.uri
+end
+
 -- The recursion ends, because json.decode limits the nesting of a schema.
 function Compiler:node(schema, location, resource)
   if self.nodes[location] then return self.nodes[location] end
@@ -210,7 +216,7 @@ function Compiler:node(schema, location, resource)
     node[1] = { operation = "never", types = TYPES.any, node = node, text = "is not allowed" }
   elseif schema ~= true then
     local keywords = dialects.keywords(schema, resource.dialect)
-    if keywords["$id"] and location ~= resource.location then
+    if keywords["$id"] and location ~= resource.location and not names_a_place(schema, keywords["$id"], resource) then
       node.resource, node.has_id = self:add_resource(schema, location, resource), true
       keywords = dialects.keywords(schema, node.resource.dialect)
     end
