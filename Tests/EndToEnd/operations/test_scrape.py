@@ -79,12 +79,35 @@ def test_a_conflict_is_rejected_with_its_owner(member, tmp_path, second, owner):
     assert ('moonraft_size_count{plugin="second"}' in scrape(member)[1]) == (owner is None)
 
 
+def test_a_shadow_adds_no_second_set_of_buckets(member, tmp_path):
+    assert apply(member, tmp_path, "sizes", declaring("size", "histogram", "buckets = { 1 }")).returncode == 0
+    (tmp_path / "sizes.lua").write_text(declaring("size", "histogram", "buckets = { 5 }"))
+    for command in (["push", tmp_path / "sizes.lua", "--shadow"], ["activate"]):
+        subprocess.run([moonctl_binary(), "--endpoints", member.address, "plugin", *command], timeout=60, check=True)
+    series = scrape(member)[1]
+    assert any('plugin="sizes-shadow"' in name for name in series)
+    assert [name for name in series if name.startswith("moonraft_size_count")] == ['moonraft_size_count{plugin="sizes"}']
+
+
 def test_a_gauge_appears_when_it_is_set(member, tmp_path):
     lua = 'declare { metrics = { size = { type = "gauge" } } } rule.validate("/", function() metric.size:set(0) end)'
     assert apply(member, tmp_path, "sizes", lua).returncode == 0
     assert 'moonraft_size{plugin="sizes"}' not in scrape(member)[1]
     member.client().put(b"/key")
     assert scrape(member)[1]['moonraft_size{plugin="sizes"}'] == 0
+
+
+def test_a_conflict_behind_another_is_known_from_the_start(tmp_path, binary):
+    """Otherwise it would seem new, and be refused, when the first plugin is removed."""
+    plugins = Plugins(tmp_path)
+    Server(tmp_path).start().stop()
+    metrics = {"a": 'size]\ntype = "gauge"', "b": 'size]\ntype = "histogram"', "c": 'size_sum]\ntype = "gauge"'}
+    for name, metric in metrics.items():
+        plugins.write(name, ["init"], "return { init = function() end }", f'capabilities = ["metrics"]\n[metrics.{metric}\n')
+    bindings = "".join(f'[[plugin]]\nname = "{name}"\norder = {order}\n' for order, name in enumerate(metrics))
+    member = Server(tmp_path, config=plugins.bind(bindings)).start()
+    member.stop()
+    assert "has moonraft_size_sum for the histogram size" in member.log_text()
 
 
 def random_plugin(choose):

@@ -181,7 +181,6 @@ import Testing
                 h_count{plugin="p"} 4
                 # HELP unused
                 # TYPE unused gauge
-                unused{plugin="p"} 0
 
                 """)
     }
