@@ -94,7 +94,8 @@ final class DeclaredUsers {
     }
 
     private func leavers(of wanted: Accounts, in auth: AuthState) -> Set<String> {
-        guard let declaration = UserOrigins.Declaration(wanted, file: file) else { return [] }
+        let declaration = UserOrigins.Declaration(wanted, file: file)
+        if declaration.isOfPipe { return [] }
         let origins = UserOrigins(record: node.record(UserOrigins.recordName).value)
         return Set(origins.leavers(of: declaration, present: auth.creations).ofThisFile)
     }
@@ -119,7 +120,8 @@ final class DeclaredUsers {
         // Nobody waits for the entry, so only this trial can tell why it would be rejected.
         var trial = node.auth
         _ = try Array(Command.body(of: entry)).withUnsafeBytes { try trial.initialize($0) }
-        guard let declaration = UserOrigins.Declaration(wanted, file: file) else { return [entry] }
+        let declaration = UserOrigins.Declaration(wanted, file: file)
+        if declaration.isOfPipe { return [entry] }
         let origins = UserOrigins(record: []).adding(declaration, present: [:])
             .adding(declaration, present: trial.creations)
         let record = node.record(UserOrigins.recordName)
@@ -232,12 +234,16 @@ final class UserOriginService: Module {
     private func store(_ declaration: UserOrigins.Declaration, _ request: Request) throws {
         let record = member.records[UserOrigins.recordName]
         let origins = UserOrigins(record: record.value)
-        let present = member.store.auth.creations
-        let leavers = try JSONEncoder().encode(origins.leavers(of: declaration, present: present))
-        let response = Google_Protobuf_BytesValue(leavers).encoded
+        let auth = member.store.auth
+        let present = auth.creations
+        var leavers = origins.leavers(of: declaration, present: present)
+        leavers.userWithoutPassword = declaration.withPassword?.sorted().first {
+            auth.users[AuthName($0)]?.hasPassword == false
+        }
+        let response = Google_Protobuf_BytesValue(try JSONEncoder().encode(leavers)).encoded
         let next = origins.adding(declaration, present: present)
         // A read-only copy, and a cluster that waits for an import, take no users.
-        let isKept = !declaration.isDryRun && member.status.replicaServing == .yes
+        let isKept = !declaration.isDryRun && leavers.userWithoutPassword == nil && member.status.replicaServing == .yes
         if !isKept || next == origins { return request.respond(response) }
         member.records.compareAndSwap(record, to: try Self.value(of: next), for: request) { error in
             if let error { throw error }

@@ -7,21 +7,27 @@ package struct UserOrigins: Codable, Equatable, Sendable {
     package struct Declaration: Codable, Sendable {
         package let file: String
         package let users: Set<String>
+        /// Those to which the file gives a password.
+        package let withPassword: Set<String>?
         package var isDryRun = false
 
-        /// Nil for a pipe, because its name does not tell one file from another.
-        package init?(_ accounts: Accounts, file: String) {
+        package init(_ accounts: Accounts, file: String) {
             self.file = URL(filePath: file).absoluteURL.standardized.path
             users = Set(accounts.users.keys)
-            if ["/dev/stdin", "/dev/fd/", "/proc/"].contains(where: self.file.hasPrefix) { return nil }
+            withPassword = users.filter { accounts.users[$0]?.password != nil }
         }
+
+        /// The name of a pipe does not tell one file from another, so it is no origin.
+        package var isOfPipe: Bool { ["/dev/stdin", "/dev/fd/", "/proc/"].contains(where: file.hasPrefix) }
     }
 
-    /// The users that have come from a file like the declared one, but are no longer in it.
+    /// The response to a declaration: the users that have come from a file like that one, but are no longer in it.
     package struct Leavers: Codable, Sendable {
         package var ofThisFile: [String] = []
         /// With the path of a file that has the same name. That may be an earlier copy, or somebody else's file.
         package var ofNamesakes: [String: String] = [:]
+        /// A user that cannot get its password, because it was created without one. The cluster has then ignored the file.
+        package var userWithoutPassword: String?
 
         package init() {}
     }

@@ -127,9 +127,17 @@ def test_the_caller_can_give_itself_another_hash(apply):
     assert apply(hashed, "--user", "root:hashed") == ["nothing to change"]
 
 
-def test_a_user_without_a_password_cannot_get_one_unnoticed(apply):
-    apply(ROOT_USER + (APP % "read").replace('password-variable = "APP_PASSWORD"', ""))
-    assert "was created without a password" in apply(ROOT_USER + APP % "read", check=False)[-1]
+@pytest.mark.parametrize("root", [ROOT_USER, ROOT_USER.replace("enabled = true", "")], ids=["enabled", "disabled"])
+def test_a_user_without_a_password_cannot_get_one_unnoticed(apply, root):
+    def app(access, line):
+        return root + (APP % access).replace('password-variable = "APP_PASSWORD"', line)
+
+    apply(app("read", ""))
+    for line in ('password-variable = "APP_PASSWORD"', 'password-hash = "%s"' % accounts.HASH):
+        for flags in ([], ["--dry-run"]):
+            [error] = apply(app("write", line), *flags, check=False)
+            assert "user app was created without a password" in error
+    assert not any("app" in line for line in apply(app("read", "")))
 
 
 def test_an_error_in_the_file_names_its_line_and_changes_nothing(apply):

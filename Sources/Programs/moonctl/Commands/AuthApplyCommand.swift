@@ -94,11 +94,15 @@ struct AuthApplyCommand: ClientCommand {
         }
         if !hasChanged { session.line("nothing to change") }
         guard !dryRun, wanted.isEnabled ?? present.isEnabled == true else { return }
-        // As in etcd, the call succeeds without effect for a user that was created without a password.
+        // The call succeeds without effect for a user that was created without a password, and etcd names no such user.
         for case .setPassword(.plain(let password), let name) in changes
         where try await !isValid(password, for: name, session) {
-            throw .badArguments("user \(name) was created without a password; delete it, and apply the file again")
+            throw Self.cannotGetPassword(name)
         }
+    }
+
+    private static func cannotGetPassword(_ name: String) -> CommandError {
+        .badArguments("user \(name) was created without a password; delete it, and apply the file again")
     }
 
     // MARK: Users that have left the file
@@ -127,12 +131,14 @@ struct AuthApplyCommand: ClientCommand {
     /// Tells the cluster which users the file has. Nil if it cannot remember that: the file is a pipe or too large, or the
     /// server is etcd or an earlier release.
     private func declare(_ wanted: Accounts, _ session: Session) async throws(CommandError) -> UserOrigins.Leavers? {
-        guard var declaration = UserOrigins.Declaration(wanted, file: file) else { return nil }
-        declaration.isDryRun = dryRun
+        var declaration = UserOrigins.Declaration(wanted, file: file)
+        declaration.isDryRun = dryRun || declaration.isOfPipe
         do {
             let request = Google_Protobuf_BytesValue(try JSONEncoder().encode(declaration))
             let response: Google_Protobuf_BytesValue = try await session.call(.declareUsers, request)
-            return try JSONDecoder().decode(UserOrigins.Leavers.self, from: response.value)
+            let leavers = try JSONDecoder().decode(UserOrigins.Leavers.self, from: response.value)
+            if let name = leavers.userWithoutPassword { throw Self.cannotGetPassword(name) }
+            return declaration.isOfPipe ? nil : leavers
         } catch let error as CommandError {
             if error.cause == .unsupported { return nil }
             throw error
