@@ -144,7 +144,7 @@ final class HookEvaluation {
         if let attempts { state.sideEffects = attempts.sideEffects }
         chain.turn(to: state)
         if request.endsLease, let keys = leases?[request.lease] {
-            chain.track(keys, endedBy: request)
+            chain.track(keys, endedBy: request, identity)
         }
         if leases != nil || script != nil || request.isForced || chain.skipCachedHooks(request, identity) {
             startedAt = Instant.now

@@ -92,6 +92,9 @@ package struct AuditLevels: Sendable {
         (rules.first { $0.level != .none || $0.matchesEverything }?.level ?? standard) == .none
     }
 
+    /// A key has the same level as the longest of these with which it begins.
+    var prefixes: [[UInt8]] { [[]] + rules.flatMap { $0.prefixes ?? [] } }
+
     package func choose(_ record: AuditRecord) -> Choice {
         let choice = choose(byRules: record)
         guard record.isRebuilt, !record.identity.user.isEmpty else { return choice }

@@ -470,6 +470,13 @@ extension LoadedPlugin {
         wants(record) && declaredRecords.levels?.contains { $0.choose(record).level != .none } ?? true
     }
 
+    /// The prefixes by which ``uses(_:)`` tells one key from another.
+    var auditedPrefixes: [[UInt8]] {
+        Set(prefixes + (declaredRecords.levels?.flatMap(\.prefixes) ?? [[]])).sorted {
+            $0.lexicographicallyPrecedes($1)
+        }
+    }
+
     fileprivate func isBound(to op: PluginOp) -> Bool {
         prefixes.isEmpty || prefixes.contains { KeyMatch.touches(op.key, op.rangeEnd, $0) }
     }

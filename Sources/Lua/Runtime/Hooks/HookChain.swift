@@ -129,15 +129,15 @@ package final class HookChain {
 
     /// Makes the request depend on the keys of the lease that it ends, if an enforced plugin decides by them. Call it before
     /// the first hook.
-    package func track(_ keys: LeaseKeys, endedBy request: PluginRequest) {
+    package func track(_ keys: LeaseKeys, endedBy request: PluginRequest, _ identity: PluginIdentity) {
         let reader = (chain(.admitMutate) + chain(.admitValidate) + chain(.authz)).first {
             $0.plugin.mode == .enforce && $0.selection.mayContain(request.rpc)
         }
-        let auditors = request.isForced ? [] : set.requiredAuditors(unconcernedBy: keys.attached)
-        guard let plugin = reader?.plugin ?? auditors.first, let store = scope.storeView else { return }
+        let auditors = request.isForced ? [] : set.requiredAuditors(unconcernedBy: keys.attached, of: identity)
+        guard let plugin = reader?.plugin ?? auditors.first?.plugin, let store = scope.storeView else { return }
         state.reads = ReadSet(revision: store.revision)
         let prefixes = auditors.flatMap(\.prefixes)
-        if reader == nil && prefixes.count <= ReadSet.maxLeasePrefixes {
+        if reader == nil && prefixes.count <= ReadSet.maxLeasePrefixes && !prefixes.contains([]) {
             state.reads?.add(lease: request.lease, hasNoKeyBelow: prefixes, by: plugin.id)
         } else {
             state.reads?.add(lease: request.lease, keys, by: plugin.id)

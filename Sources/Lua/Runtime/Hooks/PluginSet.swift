@@ -338,15 +338,29 @@ package final class PluginSet: Sendable {
         }
     }
 
-    /// The required audit plugins whose prefixes have none of the keys of a lease. A key that joins the lease during its
-    /// revocation must not end without their record.
-    func requiredAuditors(unconcernedBy attached: LeaseKeys.List) -> [LoadedPlugin] {
-        let auditors = auditorsOfLeaseKeys.filter { $0.needsRecord && !$0.prefixes.isEmpty }
+    /// The required audit plugins that make no record of a revocation, with the prefixes below which a further key would change
+    /// that. A key that joins the lease there during its revocation must not end without their record.
+    ///
+    /// - Returns: prefixes without keys of the lease, or the empty prefix if any new key may matter.
+    func requiredAuditors(unconcernedBy attached: LeaseKeys.List, of identity: PluginIdentity)
+        -> [(plugin: LoadedPlugin, prefixes: [[UInt8]])]
+    {
+        func revocation(of keys: [[UInt8]], count: Int) -> AuditRecord {
+            var request = PluginRequest(rpc: .leaseRevoke)
+            request.showRevokedKeys(keys, count: count)
+            return AuditRecord(
+                stage: .decided, id: "", microseconds: 0, clusterID: 0, memberID: 0, request: request,
+                identity: identity)
+        }
+        let auditors = auditorsOfLeaseKeys.filter(\.needsRecord)
         if auditors.isEmpty { return [] }
-        var revocation = PluginRequest(rpc: .leaseRevoke)
-        revocation.showRevokedKeys(attached.keys, count: attached.count)
-        return auditors.filter { auditor in
-            !revocation.ops.contains { op in auditor.prefixes.contains { KeyMatch.touches(op.key, op.rangeEnd, $0) } }
+        let present = revocation(of: attached.keys, count: attached.count)
+        return auditors.filter { !$0.uses(present) }.compactMap { auditor in
+            let recorded = auditor.auditedPrefixes.filter { auditor.uses(revocation(of: [$0], count: 1)) }
+            let hasKeys = present.request.ops.contains { op in
+                recorded.contains { KeyMatch.touches(op.key, op.rangeEnd, $0) }
+            }
+            return recorded.isEmpty ? nil : (auditor, hasKeys ? [[]] : recorded)
         }
     }
 

@@ -35,7 +35,7 @@ package struct PolicyRun {
         isDryRun = chain.scope.isDryRun
         chain.beginRequest()
         chain.state.onlyPlugin = plugin
-        if let ending { chain.track(ending, endedBy: request) }
+        if let ending { chain.track(ending, endedBy: request, identity) }
         if !asksAuthz || continues(after: chain.authorize(request, identity)) { admit(through: chain, script) }
         records = chain.records
         decidingRecord = records.last

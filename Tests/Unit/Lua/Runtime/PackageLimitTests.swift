@@ -3,6 +3,7 @@
 
 import Foundation
 import MoonraftCryptography
+import MoonraftStateMachine
 import MoonraftText
 import Testing
 
@@ -249,6 +250,32 @@ import Testing
         }
         #expect(try plugin("", #"match.prefixes = ["/a", ""]"#).matches(alice))
         #expect(try !plugin("", #"match.users = [""]"#).matches(PluginIdentity()))
+    }
+
+    /// The ranges in which the entry of a revocation expects no new key of its lease; a zero byte stands for all keys.
+    @Test func aRevocationWithoutARecordDependsOnTheKeysThatWouldNeedOne() throws {
+        let only = "level = 'none', rules = {{ level = 'keys', prefixes = { '/p/' } }}"
+        let except = "rules = {{ level = 'none', prefixes = { '/p/h/' } }}"
+        let otherUser = "level = 'none', rules = {{ level = 'keys', prefixes = { '/p/' }, users = { 'bob' } }}"
+        let cases: [(options: String, binding: String, key: String, ranges: [String])] = [
+            (only, "", "/a", ["/p/"]), (only, "", "/p/a", []), (only, #"mode = "warn""#, "/a", []),
+            (except, "", "/p/h/a", ["\0"]), (except, "", "/a", []), (otherUser, "", "/a", []), ("", "", "/a", []),
+            (except, #"match.prefixes = ["/p/"]"#, "/a", ["/p/"]),
+            (except, #"match.prefixes = ["/p/"]"#, "/p/h/a", ["\0"]),
+        ]
+        let store = FakeStore()
+        defer { withExtendedLifetime(store) {} }
+        for (options, binding, key, ranges) in cases {
+            let (hooks, _) = try fixture.events(
+                "sink.open{ path = 'a' }:records{ \(options) }", ["audit": "hook.records"], binding: binding)
+            let chain = HookChain(hooks.set, storeView: store)
+            let keys = LeaseKeys.List(count: 1, keys: [Array(key.utf8)])
+            chain.beginRequest()
+            chain.track(
+                LeaseKeys(attached: keys, guarded: keys, revision: 1), endedBy: PluginRequest(rpc: .leaseRevoke), alice)
+            let found = (chain.state.reads?.reads ?? []).map { String(decoding: $0.key, as: UTF8.self) }
+            #expect(found == ranges, "\(options) \(binding) \(key)")
+        }
     }
 
     @Test func aRecordIsRequiredOnlyByAClosedPluginThatIsEnforced() throws {
