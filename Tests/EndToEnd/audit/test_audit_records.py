@@ -127,6 +127,33 @@ def test_a_rule_for_deletes_records_a_revoked_key_behind_more_keys_than_a_record
     member.stop()
 
 
+def test_the_range_of_a_large_lease_names_no_key_that_a_rule_hides(tmp_path, binary):
+    member = audited(tmp_path, 'rules = [{ level = "metadata", prefixes = ["/a/", "/z/"] }]').start()
+    with member.client() as client:
+        for ends in ([b"/a/hidden", b"/z/hidden"], [b"/b/shown", b"/z/hidden"], [b"/a/hidden", b"/y/shown"]):
+            lease, keys = client.grant(600).ID, ends + [b"/m/%d" % number for number in range(999)]
+            for first in range(0, len(keys), 100):
+                client.txn((), [put_op(key, lease=lease) for key in keys[first:first + 100]])
+            client.revoke(lease)
+    assert [(op["key"], op["range_end"]) for record in wait_for(member, "lease_revoke", 3) for op in record["ops"]] == [
+        ("/a/", "/z0"), ("/b/shown", "/z0"), ("/a/", "/y/shown\0")]
+    assert "hidden" not in (member.data / "sinks/audit/audit.jsonl").read_text()
+    assert query(member, "--prefix", "/m/500").count("lease_revoke") == 3
+    member.stop()
+
+
+def test_a_revocation_that_no_rule_selects_succeeds_without_a_record(tmp_path, binary):
+    member = audited(tmp_path, 'level = "none"\nrules = [{ level = "none", prefixes = ["/prod/beat/"] }, '
+                               '{ level = "keys", prefixes = ["/prod/"] }]', '[plugin.failure]\naudit = "closed"\n').start()
+    with member.client() as client:
+        for key in (b"/test/a", b"/prod/beat/a", b"/prod/a"):
+            lease = client.grant(600).ID
+            client.put(key, lease=lease)
+            client.revoke(lease)
+    assert [record["ops"][0]["key"] for record in wait_for(member, "lease_revoke", stage="decided")] == ["/prod/a"]
+    member.stop()
+
+
 def test_nested_transactions_reads_and_deletes_say_what_ran(member):
     never = [compare(b"/none", "VERSION", "EQUAL", 5)]
     with member.client() as client:

@@ -1,4 +1,6 @@
 import MoonraftBase
+import MoonraftKVCodec
+import MoonraftStateMachine
 
 /// Decides how much a record says about each of its operations (docs/plugins/other-systems.md, `sink:records`). A pure
 /// value.
@@ -71,6 +73,8 @@ package struct AuditLevels: Sendable {
         /// Prefixes whose keys, and whose values, the rules keep out of the record's messages.
         var hiddenKeys: [[UInt8]] = []
         var hiddenValues: [[UInt8]] = []
+        /// Shown in place of the first operation, if that is the range of the keys of a large lease.
+        var revokedRange: PluginOp?
 
         subscript(operation: Int) -> Level { each.isEmpty ? level : each[operation] }
     }
@@ -123,17 +127,36 @@ package struct AuditLevels: Sendable {
         if record.request.rpc.reachesEveryKey { return Choice(level: narrow.map(\.level).reduce(rest, max)) }
         let prefixRules = record.isAllowed && !record.hasTexts ? [] : prefixRules(for: record)
         if ops.isEmpty || (narrow.isEmpty && prefixRules.isEmpty) { return Choice(level: rest) }
-        let levels = ops.map { op in
+        func chosenLevel(of op: PluginOp) -> Level {
             let level = Self.level(of: op, narrow, rest)
             return record.isAllowed ? level : min(level, Self.limit(ofDenied: op, prefixRules))
         }
+        let levels = ops.map(chosenLevel)
         let highest = levels.max() ?? rest
         func prefixes(below level: Level) -> [[UInt8]] {
             prefixRules.filter { $0.level < level }.flatMap { $0.prefixes ?? [] }
         }
-        return Choice(
+        var choice = Choice(
             level: highest, each: levels.contains { $0 != highest } ? levels : [],
             hiddenKeys: prefixes(below: .keys), hiddenValues: prefixes(below: .full))
+        if record.request.rpc == .leaseRevoke, ops[0].author == nil, !ops[0].rangeEnd.isEmpty {
+            choice.revokedRange = Self.widened(ops[0], toPrefixesOf: narrow + prefixRules) {
+                chosenLevel(of: PluginOp(kind: .deleteRange, key: $0)) < .keys
+            }
+        }
+        return choice
+    }
+
+    /// The ends of the range of a large lease are two of its keys. A hidden one moves outwards to the next border of a rule's
+    /// prefix, so a search for any key of the lease still finds the record.
+    private static func widened(_ range: PluginOp, toPrefixesOf rules: [Selection], isHidden: ([UInt8]) -> Bool)
+        -> PluginOp
+    {
+        let borders = KeyBounds(prefixes: rules.flatMap { $0.prefixes ?? [] })
+        let last = Array(range.rangeEnd.dropLast())
+        return PluginOp(
+            kind: .deleteRange, key: isHidden(range.key) ? borders.interval(with: range.key).from : range.key,
+            rangeEnd: isHidden(last) ? borders.interval(with: last).rangeEnd : range.rangeEnd)
     }
 
     /// All rules for prefixes that apply to a record, also those after the first match.

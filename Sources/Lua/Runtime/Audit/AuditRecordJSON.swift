@@ -81,9 +81,11 @@ package final class AuditRecordJSON {
         if record.stage == .completed, !record.isRebuilt { addTimes(record) }
         if form != .minimal { out.add(extra) }
         if choice.level != .metadata {
+            var ops = record.request.ops
+            if let range = choice.revokedRange { ops[0] = range }
             let fits =
                 record.request.rpc == .leaseRevoke && form >= .short
-                ? add(revoked: record.request.ops, choice, before: end) : add(record.request.ops, choice, before: end)
+                ? add(revoked: ops, choice, before: end) : add(ops, choice, before: end)
             guard fits else { return false }
         }
         if isTruncated { out.add(",\"truncated\":true") }
