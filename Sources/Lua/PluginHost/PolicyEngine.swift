@@ -202,6 +202,11 @@ package final class PolicyEngine: Sendable {
         thread.audit(own: thread.nodeAudit.record(ofFailedReload: how, by: identity, problem))
     }
 
+    /// Records settings that this member has taken from its own file. `how` is "SIGHUP" or "file".
+    package func recordSettings(_ changes: [String], _ how: String) {
+        thread.audit(own: thread.nodeAudit.record(ofSettings: changes, how))
+    }
+
     /// Records a change that the cluster has made by itself. Does not block.
     package func record(_ event: NodeLogEvent) {
         if let record = thread.nodeAudit.record(of: event) { thread.audit(own: record) }

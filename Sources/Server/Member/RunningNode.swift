@@ -237,6 +237,7 @@ final class RunningNode {
     /// Without a signal the file may be half written, so it must not change what the member stores or deletes.
     private func takeFile(from watch: ConfigurationWatch, isSignalled: Bool) {
         fileLoadCount = watch.loadCount
+        let before = memberSettings.current.own.configuration.texts
         memberSettings.update { state in
             state.latest = watch.latest
             state.fileProblem = watch.error.map {
@@ -245,6 +246,9 @@ final class RunningNode {
             if isSignalled, watch.error == nil { state.own.reload(from: watch.latest) }
             membership.amend(&state)
         }
+        let changes = memberSettings.current.own.configuration.texts.filter { before[$0.key] != $0.value }
+            .map { "\($0.key): \(before[$0.key] ?? "unset") -> \($0.value)" }
+        if !changes.isEmpty { policy.recordSettings(changes.sorted(), isSignalled ? "SIGHUP" : "file") }
     }
 
     var hasLeader: Bool { peers.lookup().hasLeader }

@@ -222,6 +222,15 @@ def test_a_reload_is_recorded_by_the_outgoing_plugins_too(member):
     assert last["bindings"] == [] and last["previous_bindings"][0]["digest"] == digest
 
 
+def test_a_setting_that_changes_by_sighup_is_recorded(member):
+    text = member.config.read_text()
+    for limit in (None, "5", "'invalid'", "5", "6"):
+        member.config.write_text(("limits.max-txn-ops = %s\n" % limit if limit else "") + text)
+        reload(member)
+    assert [(record["name"], record["details"]["changes"]) for record in wait_for(member, "config_apply", 2)] == [
+        ("SIGHUP", "limits.max-txn-ops: 128 -> 5"), ("SIGHUP", "limits.max-txn-ops: 5 -> 6")]
+
+
 def test_every_change_of_the_shared_set_names_its_user_set_and_digests(tmp_path, binary):
     with Cluster(tmp_path, 3, [*CLUSTER_FLAGS, *FLAGS], token="audited-sets") as cluster:
         shared = Shared(cluster.start(), tmp_path / "pushed")

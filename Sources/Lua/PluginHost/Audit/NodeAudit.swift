@@ -121,6 +121,11 @@ package final class NodeAudit: Sendable {
         return calls[change.kind].map { record($0, name, [("declared", .boolean(true))]) }
     }
 
+    /// The record of settings that this member has taken from its own file. It has the form of that of `moonctl config apply`.
+    func record(ofSettings changes: [String], _ how: String) -> AuditRecord {
+        record(.configApply, how, [("changes", .string(changes.joined(separator: "; ")))])
+    }
+
     // MARK: Changes of plugins
 
     package func remember(_ activation: UInt64, by identity: PluginIdentity) {
