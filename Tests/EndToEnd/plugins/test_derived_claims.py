@@ -93,6 +93,20 @@ def test_an_index_over_keys_of_clients_stops_at_a_start_and_deletes_nothing(memb
         assert "are derived" in failure(client.put, b"/orders/new", b"more")[1]
 
 
+def test_a_build_by_hand_needs_an_enforced_plugin_so_the_claim_stays(member):
+    def bind(mode):
+        member.plugins.bind(INDEX % ("by-city", "/index/") + 'mode = "%s"\n' % mode)
+        assert "not reloaded" not in reload(member)
+
+    bind("enforce")
+    await_index(member, "/index/")
+    bind("warn")
+    assert "only while the plugin is enforced" in moonctl(member, "plugin", "run", "by-city/build", check=False).stderr
+    bind("enforce")
+    await_index(member, "/index/")
+    moonctl(member, "plugin", "run", "by-city/build")
+
+
 def test_a_unique_field_over_keys_of_clients_rejects_new_values_until_they_are_deleted(member):
     member.stop()
     member.plugins.bind((INDEX % ("cities", "/orders/")).replace("{", '{ kind = "unique",'))

@@ -278,6 +278,12 @@ enum JobCall {
             step = TimerStep(timer: wanted.name, state: last.following, kind: .cancel)
         } else {
             let derivation = gate.derivation(builtBy: wanted.name)
+            // Such a run could neither keep the claim to its prefix, nor tell its own keys from those of clients.
+            if derivation == nil, plugin.derivations.contains(where: { $0.job == wanted.name }) {
+                throw RPCStatus(
+                    .failedPrecondition, plugin: plugin.id,
+                    "the job builds a derived prefix, so it runs only while the plugin is enforced")
+            }
             conditions = derivation?.claimConditions(in: table, context.node.store) ?? []
             if let obstacle = derivation?.obstacle(in: table, context.node.store) {
                 throw RPCStatus(.failedPrecondition, plugin: plugin.id, obstacle.text)
