@@ -349,6 +349,25 @@ def test_authn_and_authz_wait_on_every_path(binary, tmp_path, other, has_users, 
         assert "token-of" not in member.log_text()
 
 
+@pytest.mark.parametrize("has_users", [False, True], ids=["plugins alone", "with users"])
+def test_a_provider_that_is_down_does_not_make_a_credential_invalid(binary, tmp_path, other, has_users):
+    other.respond = Directory()
+    with member_with(tmp_path, other, INTROSPECTION, ["authn", "authz"], options='cache = "0s"', flags=FLAGS) as member:
+        if has_users:
+            add_role(switch_on(member.client()), "shop", (BOTH, b"/shop/", b"/shop0"))
+
+        def codes(token):
+            return [failure(member.client(metadata=bearing(token)).put, b"/shop/a")[0],
+                    failure(member.client().call, "Auth.Authenticate", name="token", password=token)[0]]
+
+        assert codes("unknown") == ["UNAUTHENTICATED", "INVALID_ARGUMENT"]
+        other.respond = lambda call: (503, b"")
+        assert codes("token-of-ann") == ["UNAVAILABLE", "UNAVAILABLE"]
+        with member.client(metadata=ANN).watch() as stream:
+            stream.create(b"/shop/a")
+            assert stream.ended() == ("UNAVAILABLE", "moonraft: the system that checks credentials does not respond; try again")
+
+
 def test_a_watch_survives_its_review_until_the_provider_says_no(binary, tmp_path, other):
     other.respond = directory = Directory()
     with member_with(tmp_path, other, INTROSPECTION, ["authn", "authz"], options='cache = "0s"') as member:

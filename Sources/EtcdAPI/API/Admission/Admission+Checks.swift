@@ -219,7 +219,7 @@ extension Admission {
         if evaluation?.outcome == nil {
             // The `authn` hooks must not see, and log, an invalid token twice.
             request.trail = path.gate?.trail(
-                call, method, decodable, user, isAllowed: false, asksPlugins: status != .invalidToken)
+                call, method, decodable, user, isAllowed: false, asksPlugins: !status.isOfCredential)
         }
         if status == .abandoned { return status }
         switch check {

@@ -63,6 +63,7 @@ extension PolicyGate: PluginAuthenticator {
             // Only a new connection can present a renewed certificate.
             if let end = request.credential.expires, end <= timeSince1970().inSeconds { call.retireConnection() }
             return .rejected(.invalidToken)
+        case .unavailable: return .rejected(.credentialUnchecked)
         case .needsReadIndex: return .unread(PendingToken(request))
         case .needsProvider: return .unread(PendingToken(request, needsReadIndex: false))
         case .needsKeys(let keys): return .unread(PendingToken(request, awaiting: keys))
@@ -131,6 +132,7 @@ extension PolicyGate: PluginAuthenticator {
                 return .failure(.invalidToken)
             case (.needsReadIndex, _) where !hasReadIndex: token.needsReadIndex = true
             case (.needsProvider, _): return .failure(.providerPending)
+            case (.unavailable, _): token.identity = .failure(.credentialUnchecked)
             default: token.identity = .failure(.invalidToken)
             }
             return token.identity
@@ -228,6 +230,10 @@ extension PolicyGate: PluginAuthenticator {
             if let awaited = providerCalls.takeAwaited() {
                 return whenFinished(awaited) { checkAgain(canWaitForKeys: canWaitForKeys) }
             }
+            if case .unavailable(let reason) = outcome {
+                trail?.describe(nil, [("reason", .string(reason))])
+                return done(.failure(.credentialUnchecked))
+            }
             guard case .identity(let identity) = outcome, let login = identity.login else {
                 if case .deny(let reason) = outcome { trail?.describe(nil, [("reason", .string(reason))]) }
                 // Return the same error for an unknown user and a wrong password.
@@ -243,6 +249,16 @@ extension PolicyGate: PluginAuthenticator {
             loop.eventLoop.execute { loop.batch { dropped.body(()) } }
         }
     }
+}
+
+extension RPCStatus {
+    /// The caller is unknown, so the message names neither the plugin nor its provider. Another member may reach that.
+    static let credentialUnchecked = RPCStatus(
+        .unavailable, "moonraft: the system that checks credentials does not respond; try again",
+        reason: .memberNotServing)
+
+    /// Whether the `authn` hooks have seen the credential of the call, and have found no identity.
+    var isOfCredential: Bool { self == .invalidToken || self == .credentialUnchecked }
 }
 
 // The identity of a client. A plugin may still have to determine it.

@@ -86,7 +86,7 @@ package final class RequestPath {
         if let gate {
             request.trail = gate.trail(
                 request.call, Method(request.call), message, request.user, isAllowed: false,
-                asksPlugins: status != .invalidToken)
+                asksPlugins: !status.isOfCredential)
         }
         request.reject(status)
     }

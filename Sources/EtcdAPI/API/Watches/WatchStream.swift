@@ -96,6 +96,9 @@ final class WatchStream: CallHandler, WatcherStream {
             evaluated(place) { [self] in
                 if rejection == .invalidToken, path.accessReview?.hasOutlivedCredential(call) == true {
                     endAccess(.invalidToken)
+                } else if rejection == .credentialUnchecked {
+                    // Clients give up a watcher that is rejected, but open a stream again.
+                    endAccess(.credentialUnchecked)
                 } else if let rejection {
                     rejectCreation(admitted.trail?.shown(rejection) ?? rejection)
                 } else {

@@ -167,7 +167,8 @@ extension HookChain {
             guard enforced else { return nil }
             vm.counters.denied(.authn)
             logRejection(plugin, request, error.message)
-            return .deny(text: "\(plugin.id): \(error.message)")
+            let text = "\(plugin.id): \(error.message)"
+            return scope.notes.hasProviderFailed ? .unavailable(text: text) : .deny(text: text)
         }
     }
 }

@@ -103,6 +103,8 @@ package enum AuthnOutcome: Sendable {
     case pass
     /// A plugin rejected it or failed. The message is for the log and audit records, not for the client.
     case deny(text: String)
+    /// A plugin has failed because its provider has not responded, so the credential may well be valid.
+    case unavailable(text: String)
     /// A password on an event loop: pass it to the worker's ``HookChain``.
     case needsWorker
     /// A hook reads the store, which may not have all acknowledged writes yet. Retry after a read index.

@@ -268,7 +268,7 @@ final class PluginUnderTest {
             if identity.isUnprivileged { pairs.append(("unprivileged", .boolean(true))) }
             if let expires = identity.expires { pairs.append(("expires", .number(expires))) }
         case .pass, .needsWorker, .needsReadIndex, .needsKeys, .needsProvider: pairs = [("verdict", .text("pass"))]
-        case .deny: pairs = [("verdict", .text("deny"))]
+        case .deny, .unavailable: pairs = [("verdict", .text("deny"))]
         }
         if let record = owner.records.last {
             let text = record.detail?.text ?? ""

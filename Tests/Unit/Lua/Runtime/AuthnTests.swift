@@ -49,7 +49,7 @@ import Testing
             switch loop.authenticate(request) {
             case .identity(let identity): return identity.user
             case .pass: return "pass"
-            case .deny(let text): return text
+            case .deny(let text), .unavailable(let text): return text
             case .needsWorker: return "worker"
             case .needsKeys, .needsProvider: return "keys"
             case .needsReadIndex: return "read point"
