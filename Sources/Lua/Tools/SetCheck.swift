@@ -18,7 +18,7 @@ package enum SetCheck {
     ///   - shadows: the versions that only a shadow runs, by its id.
     ///   - edited: the tables as they are in the operator's file.
     ///   - pushed: the names of the new packages. A mistake in any other binding that is not edited only causes a warning.
-    /// - Returns: a warning for each plugin that only the members can check, for a cycle and for such a mistake.
+    /// - Returns: a warning for each plugin that fails without the members' secrets, for a cycle and for such a mistake.
     /// - Throws: the first error.
     package static func run(
         _ text: String, packages: [PluginPackage], shadows: [String: PluginPackage] = [:],

@@ -379,7 +379,11 @@ def test_push_leaves_to_the_members_what_depends_on_their_files(shared):
     reads = "return { init = function(conf) return conf.list:read() ~= '' end }"
     bindings = shared.bindings('[[plugin]]\nname = "reads"\nconfig = { list = "list" }\n')
     done = shared.push("reads", "init", reads, bindings, manifest='[config.list]\ntype = "file"\n')
-    assert "Warning: reads: init needs a secret or file that only the members have" in done.stderr
+    assert done.stderr == ""
+    compares = "return { init = function(conf) return conf.word:equals('right') end }"
+    bindings = shared.bindings('[[plugin]]\nname = "compares"\nconfig = { word = { env = "WORD" } }\n')
+    done = shared.push("compares", "init", compares, bindings, manifest='[config.word]\ntype = "string"\nsecret = true\n')
+    assert "Warning: compares: init needs a secret that only the members have" in done.stderr
 
 
 @ONE_MEMBER

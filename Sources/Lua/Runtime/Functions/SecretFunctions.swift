@@ -62,7 +62,7 @@ package enum SecretFunctions {
     package static func read(_ call: HostCall, _ context: VMContext) throws(HostError) {
         let path = try context.file(call, 0, "self").path
         guard context.plugin.environment.isOnMember else {
-            context.hasUsedPlaceholder = true
+            context.needsFileOfMembers = true
             throw HostError("\(path) is a file of the members")
         }
         let bytes: [UInt8]

@@ -23,8 +23,10 @@ package final class VMContext: OptionContext {
     package let scope: HookScope
     /// During the check of a set nothing outside the VM is touched: sinks are not opened.
     let isCheck: Bool
-    /// Whether the script has read a secret or file that only the members have. If it fails, it may work there.
+    /// Whether the script has read a secret that only the members have. If it fails, it may work there.
     var hasUsedPlaceholder = false
+    /// Whether the script has tried to read a file that only the members have.
+    var needsFileOfMembers = false
     /// How many blocks `random.bytes` has derived from the seed of a test.
     var seededBlocks = 0
     /// The rules that the script has registered: by their hook, and all in their order.

@@ -7,7 +7,7 @@ package enum PluginCheck {
     private static let maxErrors = 10
 
     /// The log message about an `init` that has failed after it read a placeholder.
-    package static let undecided = "init needs a secret or file that only the members have"
+    package static let undecided = "init needs a secret that only the members have"
 
     package static func run(_ plugin: LoadedPlugin) throws(PluginError) {
         try syntax(plugin.package, tests: false)
@@ -41,6 +41,9 @@ package enum PluginCheck {
             let vm = PluginVM(plugin, role: role, scope: scope, isCheck: true)
             do {
                 try vm.build()
+            } catch  where vm.functions.context.needsFileOfMembers {
+                // That says nothing about the plugin. The members check it before the activation.
+                return plugin.skip(.everything)
             } catch  where vm.functions.context.hasUsedPlaceholder {
                 plugin.log(.warning, undecided, [("error", error.message)])
                 return plugin.skip(.everything)
