@@ -5,14 +5,15 @@ import re
 import socket
 from contextlib import suppress
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
-from accounts import password
+from accounts import FLAGS, add_user, password, switch_on
 from certificates import Authority
 from cluster import Cluster
 from gateway import ask
-from harness import ROOT, Server, eventually, free_port, moonctl_binary, run
+from harness import ROOT, Client, Server, eventually, free_port, moonctl_binary, run
 from plugin_files import Plugins
 from production import Production
 
@@ -49,6 +50,20 @@ def test_every_member_tells_of_the_broken_link_between_the_followers(tmp_path):
         one, other = cluster.start().followers()
         cluster.separate([one], [other], cut=True)
         all_tell(cluster.list(), "{0}, {1}: {0} and {1} cannot reach each other, although both run.".format(one.name, other.name))
+
+
+@pytest.mark.long
+def test_a_member_that_is_cut_off_and_does_not_know_the_user_is_not_down(tmp_path):
+    with Cluster(tmp_path, flags=[*PATIENT, *FLAGS]) as cluster:
+        leader = cluster.start().wait_leader()
+        other, lost = cluster.followers()
+        root = switch_on(Client(leader.address))
+        cluster.separate([lost], [leader, other], cut=True)
+        add_user(root, "new", roles=["root"])
+        caller = SimpleNamespace(address=leader.address, ctl_flags=["--endpoints", leader.address, "--user", "new:" + password("new")])
+        eventually(lambda: "".join(story(caller)).startswith("{0}: The links of {0} fail.".format(lost.name)), 60, 0.5)
+        lost.kill()
+        assert story(caller)[0].startswith(lost.name + ": The member does not respond")
 
 
 @pytest.mark.long

@@ -74,6 +74,15 @@ struct Reach {
         }
     }
 
+    /// The members that run, but report nothing. If nobody reaches one, its broken links explain that.
+    var silentMembers: [Symptom] {
+        members.filter { member in
+            let links = members.links(to: member)
+            let isCutOff = !links.isEmpty && !links.contains(where: \.connected)
+            return member.responds && !member.problem.isEmpty && !isRestarting(member) && !isCutOff
+        }.map { Symptom("The member runs, but reports nothing (\($0.problem)).", members: [$0.name]) }
+    }
+
     // MARK: Links
 
     /// One symptom for each pair of running members whose link is broken or unstable. If one member is in all pairs,

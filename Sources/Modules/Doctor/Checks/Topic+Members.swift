@@ -176,11 +176,7 @@ extension Topic {
                     advice: "The member's disk or its processors hold it up. Look at its machine.",
                     command: "moonctl endpoint status --cluster -w table",
                     leadsTo: [.lostVote, .outOfTouch, .delay],
-                    detector: .cluster { members in
-                        members.filter { $0.responds && !$0.problem.isEmpty && !Reach(members).isRestarting($0) }.map {
-                            Symptom("The member runs, but reports nothing (\($0.problem)).", members: [$0.name])
-                        }
-                    },
+                    detector: .cluster { Reach($0).silentMembers },
                     alerts: [
                         Alert(
                             "MoonraftMemberSilent", .warning, for: "5m",

@@ -12,6 +12,8 @@ struct ClientProbes {
     let diagnosis: Moonraftpb_DiagnoseResponse
     /// By URL.
     var outcomes: [String: Outcome] = [:]
+    /// By URL: why a member that has given its report neither to the others nor to the caller says that it is not ready.
+    var failedChecks: [String: String] = [:]
     /// One for each member that could only have been tried with less protection than the user's endpoints have.
     private(set) var notes: [String] = []
 
@@ -46,6 +48,14 @@ struct ClientProbes {
             for target in targets { group.addTask { (target.description, await Self.ask(target, options)) } }
             return await group.reduce(into: [:]) { $0[$1.0] = $1.1 }
         }
+        // A member that is cut off may not know the caller, or cannot check its token. This page needs no login.
+        let silent = diagnosis.members.filter { !$0.responds }.flatMap(\.clientUrls)
+        for target in targets where silent.contains(target.description) {
+            guard case .failure(let error)? = outcomes[target.description], error.origin == .sent else { continue }
+            let page = try? await HTTPExchange(target, tls: options.tls).send(
+                "GET", "/readyz", timeout: options.dialTimeout)
+            failedChecks[target.description] = page?.failedChecks.first
+        }
     }
 
     private static func ask(_ endpoint: Endpoint, _ options: GlobalOptions) async -> Outcome {
@@ -65,6 +75,10 @@ struct ClientProbes {
 
     private func probe(of member: Moonraftpb_MemberDiagnosis) -> Moonraftpb_ClientProbe? {
         var probe = Moonraftpb_ClientProbe.with { $0.id = member.id }
+        if let check = member.clientUrls.compactMap({ failedChecks[$0] }).first {
+            probe.report.member.responds = true
+            probe.report.member.problem = "it is not ready: \(check)"
+        }
         for case .success(let response) in outcomes.values where !member.responds && response.hasOwnReport {
             let sender = (response.header.clusterID, response.header.memberID)
             if sender == (diagnosis.header.clusterID, member.id) { probe.report = response.ownReport }

@@ -41,6 +41,16 @@ import Testing
         #expect(trio.texts == ["The member does not respond (refused)."])
     }
 
+    @Test mutating func aRunningMemberWithoutAReportIsSilentUnlessNobodyReachesIt() {
+        trio.loseReport(of: 3)
+        trio[3].responds = true
+        #expect(trio.checks == ["member-silent"])
+        trio.cut(1, to: 3)
+        trio.cut(2, to: 3)
+        #expect(trio.checks == ["link-broken"])
+        #expect(trio.diagnosis.findings.flatMap(\.effects).isEmpty)
+    }
+
     @Test mutating func aLinkIsUnstableUnlessRestartsExplainItsLosses() {
         trio[1, to: 2].lossSeconds = [301, 20, 10]
         #expect(trio.checks == [])

@@ -42,6 +42,13 @@ import Testing
         #expect(probes.results.map(\.problem) == ["http://b:1: m1 responds there"])
     }
 
+    @Test mutating func aMemberThatSaysWhyItIsNotReadyRuns() {
+        probes.outcomes["http://b:1"] = .failure(CallError(.unavailable, "etcdserver: no leader"))
+        #expect(probes.results.map(\.hasReport) == [false])
+        probes.failedChecks["http://b:1"] = "linearizable_read failed"
+        #expect(probes.results.map(\.report.member.responds) == [true])
+    }
+
     @Test mutating func aDenialShowsThatTheMemberServes() {
         probes.outcomes["http://b:1"] = .failure(CallError(.permissionDenied, "etcdserver: permission denied"))
         #expect(probes.results == [])
