@@ -180,8 +180,10 @@ extension Moonraftpb_SavedEvents {
         if isShutDown { return nil }
         if !failure.isEmpty { return failure }
         if bootID != next.bootID { return "its machine was restarted or replaced" }
-        if oomKills < next.oomKills { return "the kernel probably killed it, because it was out of memory" }
-        return "it was killed, or ended without a message"
+        let known = "it was killed, or ended without a message"
+        // The kernel counts for the whole machine. The count of a cgroup is lost when a service or a container starts again.
+        guard oomKills < next.oomKills else { return known }
+        return known + "; the kernel has since killed some process for lack of memory, and its log says which"
     }
 }
 

@@ -47,7 +47,11 @@ import Testing
     @Test func theNextProcessTellsWhyTheLastOneHasEnded() {
         var saved = Moonraftpb_SavedEvents()
         #expect(saved.crash(seenBy: saved) == "it was killed, or ended without a message")
-        #expect(saved.crash(seenBy: .with { $0.oomKills = 1 })?.hasSuffix("out of memory") == true)
+        // The victim may have been any process of the machine.
+        #expect(
+            saved.crash(seenBy: .with { $0.oomKills = 1 })
+                == "it was killed, or ended without a message; the kernel has since killed some process for lack of "
+                + "memory, and its log says which")
         #expect(saved.crash(seenBy: .with { $0.bootID = "new" }) == "its machine was restarted or replaced")
         saved.failure = "a sync failed"
         #expect(saved.crash(seenBy: .with { $0.bootID = "new" }) == "a sync failed")
