@@ -209,7 +209,7 @@ def test_a_command_that_hangs_does_not_keep_the_program_of_a_lost_lock_running(c
         assert lock.lines(1, timeout=20) == ["started"]
         ctl.runs_script("sleep 600")
         assert lock.lines(1, timeout=20) == ["stopped"]
-        assert lock.finish(90)[0] == 1
+        assert lock.finish(15)[0] == 1, "the command has 30 seconds, and would keep the output open"
 
 
 @pytest.fixture

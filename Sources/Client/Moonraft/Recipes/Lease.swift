@@ -102,7 +102,14 @@ extension MoonraftClient {
             // Not by a delete or a transaction: a cluster that is out of space still revokes leases.
             let request = Etcdserverpb_LeaseRevokeRequest.with { $0.id = lease.id.rawValue }
             let method = Method.leaseRevoke.with { $0.effect = .idempotentWrite }
-            _ = try? await perform(method, request, timeout: min(Self.revocationTimeout, lease.ttl))
+            let timeout = min(Self.revocationTimeout, lease.ttl)
+            // The timeout of a call does not count the wait for a token command.
+            try? await supervise { [self] in
+                _ = try await perform(method, request, timeout: timeout)
+            } by: {
+                try await Task.sleep(for: timeout)
+                throw CancellationError()
+            }
         }
         openLeases.withLock { $0[lease.id] = nil }
         end.resolve(())

@@ -1,6 +1,7 @@
 import FoundationEssentials
 import Glibc
 import Moonraft
+import Synchronization
 
 /// A shell command that prints a token. It runs as a credential plugin of kubectl does: it shares standard error, and
 /// standard input only if that is the user's terminal.
@@ -18,6 +19,12 @@ struct TokenCommand: Sendable {
     /// A person may have to log in.
     private static let maxInteractiveTime = Duration.seconds(300)
 
+    /// The commands that run now. Nobody would enforce their time limit after this process has exited.
+    private static let running = Mutex<Set<pid_t>>([])
+    private static let killsAtExit: Void = {
+        atexit { TokenCommand.running.withLock { $0.forEach(ProcessTree.kill) } }
+    }()
+
     let line: String
     let isInteractive: Bool
     let timeout: Duration
@@ -29,6 +36,9 @@ struct TokenCommand: Sendable {
         for end in ends { _ = fcntl(end, F_SETFD, FD_CLOEXEC) }
         _ = fcntl(ends[0], F_SETFL, O_NONBLOCK)
         let process = try start(printingTo: ends[1])
+        Self.killsAtExit
+        Self.running.withLock { _ = $0.insert(process) }
+        defer { Self.running.withLock { _ = $0.remove(process) } }
 
         // It polls, because the program of `lock` may occupy the only thread of the pool. It waits for the shell and not
         // for the end of the pipe, which an agent that the command has started keeps open.
