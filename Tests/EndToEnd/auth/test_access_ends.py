@@ -4,8 +4,9 @@ import contextlib
 
 import pytest
 
+from accounts import bearing
 from harness import ETCDCTL_35, Command, Server, eventually, moonctl_binary
-from plugin_files import Plugins
+from plugin_files import Plugins, reload
 
 pytestmark = pytest.mark.moonraft
 
@@ -13,13 +14,32 @@ SHORT_LOGINS = """return { authn = function(cred)
   if cred.kind ~= "password" then return end
   log.info("another login")
   return { user = cred.user, expires = time.now() + 2 }
-end }"""
+end, authz = function() end }"""
+
+
+def test_an_invalid_token_does_not_end_a_watch_that_needs_none(tmp_path):
+    plugins = Plugins(tmp_path)
+    plugins.write("tokens", ["authn"], "return { authn = function() end }")
+    plugins.write("gate", ["authz"], "return { authz = function() end }")
+    text = '[[plugin]]\nname = "tokens"\n[[plugin]]\nname = "gate"\nmatch.prefixes = ["%s"]\n'
+    member = Server(tmp_path, config=plugins.bind(text % "/closed/")).start()
+    try:
+        with member.client(metadata=bearing("invalid")).watch() as stream:
+            stream.open(b"/open/a")
+            eventually(lambda: "credential rejected" in member.log_text())
+            member.client().put(b"/open/a")
+            assert len(stream.events(1)) == 1
+            plugins.bind(text % "/open/")
+            reload(member)
+            assert stream.ended()[0] == "UNAVAILABLE"
+    finally:
+        member.stop()
 
 
 @pytest.mark.parametrize("program", [ETCDCTL_35, moonctl_binary()], ids=["etcdctl", "moonctl"])
 def test_a_watch_resumes_with_a_new_token(tmp_path, program):
     plugins = Plugins(tmp_path)
-    plugins.write("short", ["authn"], SHORT_LOGINS)
+    plugins.write("short", ["authn", "authz"], SHORT_LOGINS)
     member = Server(tmp_path, config=plugins.bind('[[plugin]]\nname = "short"\n')).start()
     command = [program, "--endpoints", member.address, "--user=ann:secret", "watch", "key", "--rev=1"]
     try:

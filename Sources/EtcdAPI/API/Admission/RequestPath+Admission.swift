@@ -65,6 +65,12 @@ extension RequestPath {
     /// Whether the messages of a stream need an admission.
     func needsAdmission(_ method: Method) -> Bool { needsUser(method) || gate?.selects(method) == true }
 
+    /// Whether users or plugins decide about a watch of these keys.
+    func needsAdmission(toWatch key: [UInt8], _ rangeEnd: [UInt8]) -> Bool {
+        needsUser(.watch)
+            || key.withUnsafeBytes { key in rangeEnd.withUnsafeBytes { gate?.selects(.watch, key, $0) == true } }
+    }
+
     /// Runs admission for one message of a stream.
     package func admit(
         _ call: ServerCall, _ method: Method, _ message: UnsafeRawBufferPointer, checks: [AdmissionCheck] = .message,

@@ -160,6 +160,7 @@ final class ObserveCall: CallHandler, RangeSubscriber, ReviewedStream {
         range?.withUnsafeBytes { bytes in
             guard let range = try? RangeRequestView(bytes) else { return }
             let watch = PluginOp(kind: .watch, key: range.key.array, rangeEnd: range.rangeEnd.array)
+            if case .failure = access, !queues.path.needsAdmission(toWatch: watch.key, watch.rangeEnd) { return }
             queues.path.decide(for: call) {
                 access.rejection(of: PluginRequest(rpc: .watch, ops: [watch]))
             } then: { status in

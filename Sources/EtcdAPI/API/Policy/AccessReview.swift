@@ -149,7 +149,9 @@ package final class AccessReview {
         gate.decide(for: entry.call) { [self] in
             Result { () throws(RPCStatus) in try currentAccess(of: entry) }
         } then: { result in
-            if hasHooks, case .success((_, let expires)) = result {
+            // A stream that needs no credential outlives a rejected one, and may need it for its next watcher.
+            if hasHooks {
+                let expires = try? result.get().expires
                 let remaining = max(0, (expires ?? .infinity) - timeSince1970().inSeconds)
                 // After a reload all streams would stay in step, and their calls would overload a provider.
                 let interval = Self.reviewSeconds * (set.hasProviders ? .random(in: 0.5...1) : 1)

@@ -87,10 +87,9 @@ final class WatchStream: CallHandler, WatcherStream {
     }
 
     private func create(_ request: WatchCreateRequest, _ bytes: UnsafeRawBufferPointer) {
-        let isSelected = request.key.withUnsafeBytes { key in
-            request.rangeEnd.withUnsafeBytes { path.gate?.selects(.watch, key, $0) == true }
+        guard path.needsAdmission(toWatch: request.key, request.rangeEnd) else {
+            return order.next { [self] in create(request, for: nil) }
         }
-        guard isSelected || path.needsUser(.watch) else { return order.next { [self] in create(request, for: nil) } }
         let place = order.enter()
         path.admit(call, .watch, bytes) { [self] admitted, rejection, _ in
             evaluated(place) { [self] in
@@ -398,7 +397,12 @@ extension WatchStream: ReviewedStream {
 
     func review(_ access: Result<CurrentAccess, RPCStatus>, _ call: ServerCall) {
         switch access {
-        case .failure(let status): endAccess(status)
+        case .failure(let status):
+            // The credential matters only where it would matter for a new watcher.
+            let needsCredential = watchers.values.contains { watcher in
+                hub.group(of: watcher).map { path.needsAdmission(toWatch: $0.key.array, $0.rangeEnd.array) } ?? true
+            }
+            if needsCredential { endAccess(status) }
         case .success(let access): review(Array(watchers.values)[...], access)
         }
     }
