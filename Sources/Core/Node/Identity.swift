@@ -18,8 +18,8 @@ package enum Identity {
 
     /// The id of a member that joins a running cluster. The time of the request is part of the hash, so a new
     /// member with the URLs of a removed one gets a new id.
-    package static func memberID(peerURLs: [String], joinedAt unixSeconds: Int64) -> MemberID {
-        memberID(peerURLs: peerURLs, token: String(unixSeconds))
+    package static func memberID(peerURLs: [String], joinedAt microseconds: Int64) -> MemberID {
+        memberID(peerURLs: peerURLs, token: String(microseconds))
     }
 
     /// The first eight bytes of SHA-1 over the member ids, ascending, big endian.

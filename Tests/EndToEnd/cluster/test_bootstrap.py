@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import swapping
-from harness import ETCDCTL_35, SERVER_BINARY, Server, eventually, moonctl_binary, run, run_to_end
+from harness import ETCDCTL_35, SERVER_BINARY, Server, eventually, free_port, moonctl_binary, run, run_to_end
 
 pytestmark = pytest.mark.moonraft
 

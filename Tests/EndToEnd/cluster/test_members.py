@@ -1,7 +1,7 @@
 """Members come and go, and leadership moves, while the cluster serves.
 
 Method: as in test_cluster.py, one cluster for the whole file; each test leaves three healthy members behind.
-The id of a new member comes from its URLs and the current second, so each test adds members under URLs of its own.
+In etcd, the id of a new member comes from its URLs and the current second, so each test adds members under URLs of its own.
 """
 
 import re

@@ -30,7 +30,7 @@ final class ClusterService {
         let add: Etcdserverpb_MemberAddRequest = try decodeMessage(message)
         request.admit(.memberAdd, message) { [self] request, _ in
             let urls = try Self.checked(add.peerUrls)
-            let id = Identity.memberID(peerURLs: urls, joinedAt: timeSince1970().wholeSeconds)
+            let id = Identity.memberID(peerURLs: urls, joinedAt: timeSince1970().wholeMicroseconds)
             let member = Member(id: id, name: "", peerURLs: urls, clientURLs: [], isLearner: add.isLearner)
             request.trail?.describe(nil, [("member", .id(id.rawValue)), ("learner", .boolean(add.isLearner))])
             try change(request, .add(member)) { [context] members in
