@@ -63,7 +63,8 @@ struct JoinWait {
         let urls = options.initialMembers.filter { $0.name != options.name }.flatMap(\.peerURLs)
         var reported: (reason: String, at: Instant)?
         repeat {
-            switch decide(try requester.ask(urls, as: identity).wait()) {
+            let responses = requester.ask(urls, as: identity)
+            switch decide(try SignalWaiter.exitingOnStop(logger, { try responses.wait() })) {
             case .bootstrap: return (loaded, nil)
             case .join(let place):
                 logger.info("joining the cluster, which has added this member")

@@ -1,6 +1,7 @@
 // Connects the node with the transport to its peers.
 
 import Glibc
+import Logging
 import MoonraftAPI
 import MoonraftAdminWire
 import MoonraftBase
@@ -178,13 +179,14 @@ final class PeerWiring: PeerLinks, PeerInbox, Peers {
 
 extension NodeOptions {
     /// Lets a joining member ask the other members of its initial cluster.
-    mutating func askOthers(_ settings: NodeConfiguration, tls: PeerTLS) {
+    mutating func askOthers(_ settings: NodeConfiguration, tls: PeerTLS, logger: Logger) {
         let identity = PeerIdentity(settings)
         let configuration = PeerConfiguration(settings, tls)
         let urls = initialMembers.filter { $0.name != name }.flatMap(\.peerURLs)
         lookup = {
-            let found = try lookupCluster(
-                at: urls, identity: identity, configuration: configuration)
+            let found = try SignalWaiter.exitingOnStop(logger) {
+                try lookupCluster(at: urls, identity: identity, configuration: configuration)
+            }
             return (found.clusterID, found.members, found.incarnations)
         }
     }

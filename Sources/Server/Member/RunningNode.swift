@@ -85,7 +85,7 @@ final class RunningNode {
         for module in Program.modules { try module.check(loaded) { _ in } }
         var options = NodeOptions(settings, logger: logger)
         options.formed = formed
-        options.askOthers(settings, tls: peerTLS)
+        options.askOthers(settings, tls: peerTLS, logger: logger)
         node = try Node(options: options, report: eventLogger.report, fatal: fatal)
         failure.stage.withLock { [node] in $0 = .opened(node) }
         files = LoadedFiles(clientTLS: tls?.credentials, peerTLS: peerTLS.credentials.first)

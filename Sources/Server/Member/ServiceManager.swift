@@ -2,6 +2,8 @@ import CMoonraftSupport
 import Glibc
 import Logging
 import MoonraftBase
+import MoonraftThreads
+import Synchronization
 
 /// Reports the node's state to systemd or another service manager (sd_notify(3)). A unit with `Type=notify`, like
 /// etcd's units, waits for `ready`.
@@ -37,6 +39,8 @@ struct SignalWaiter {
     /// Waits between checks that a client or a person waits for, and between all others.
     static let shortWait = Duration.milliseconds(20)
     static let longWait = Duration.milliseconds(500)
+    /// The same for a response that delays the start.
+    private static let responseWait = Duration.milliseconds(2)
 
     private static let stops = [SIGTERM, SIGINT]
 
@@ -51,10 +55,31 @@ struct SignalWaiter {
     /// Nil if no signal has arrived. A request to stop comes first.
     func wait(atMost limit: Duration) -> Int32? {
         // The kernel returns the lowest number first, so repeated reloads would put off a stop without end.
-        var stops = sigset_t()
-        sigemptyset(&stops)
-        for number in Self.stops { sigaddset(&stops, number) }
-        return Self.wait(for: stops, atMost: .zero) ?? Self.wait(for: set, atMost: limit)
+        Self.waitForStop(atMost: .zero) ?? Self.wait(for: set, atMost: limit)
+    }
+
+    /// Waits for the response of other members before this one has started. A request to stop ends the process at once,
+    /// because nothing runs yet that would need a shutdown.
+    static func exitingOnStop<Response: Sendable>(
+        _ logger: Logger, _ ask: @escaping @Sendable () throws -> Response
+    ) throws -> Response {
+        let response = Mutex<Result<Response, any Error>?>(nil)
+        OwnedThread(name: "lookup") {
+            let result = Result { try ask() }
+            response.withLock { $0 = result }
+        }.detach()
+        while waitForStop(atMost: responseWait) == nil {
+            if let result = response.withLock({ $0 }) { return try result.get() }
+        }
+        logger.info("stopped")
+        exit(0)
+    }
+
+    private static func waitForStop(atMost limit: Duration) -> Int32? {
+        var set = sigset_t()
+        sigemptyset(&set)
+        for number in stops { sigaddset(&set, number) }
+        return wait(for: set, atMost: limit)
     }
 
     private static func wait(for set: sigset_t, atMost limit: Duration) -> Int32? {

@@ -5,6 +5,7 @@ Method: members on loopback, started as scripts for etcd start them. The first o
 
 import re
 import shutil
+import socket
 from pathlib import Path
 
 import pytest
@@ -118,3 +119,23 @@ def test_the_emptied_first_member_of_a_grown_cluster_stops_although_its_list_nam
     shutil.rmtree(first.data)
     assert first.spawn().process.wait(15) == 1
     assert "another data directory" in first.tail()
+
+
+def test_a_peer_url_can_be_added_again_at_once(tmp_path):
+    member, url = Server(tmp_path).start(), "http://127.0.0.1:%d" % free_port()
+    with member.client() as client:
+        for _ in range(5):
+            added = client.call("Cluster.MemberAdd", peerURLs=[url], isLearner=True)
+            client.call("Cluster.MemberRemove", ID=added.member.ID)
+    member.stop()
+
+
+def test_a_joining_member_stops_while_its_peer_is_silent(tmp_path):
+    joining, silent = Server(tmp_path, "joining"), Server(tmp_path, "silent")
+    joining.initial_members, joining.state = [silent, joining], "existing"
+    with socket.create_server(("127.0.0.1", silent.peer_port)) as listener:
+        listener.settimeout(20)
+        joining.spawn()
+        with listener.accept()[0]:
+            assert joining.terminate() == 0
+    assert "no member responds" not in joining.log_text()
