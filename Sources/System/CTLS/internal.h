@@ -49,6 +49,8 @@ void ctls_context_retain(ctls_context *context);
 // The method of the BIO between a session and its buffers; null if there is no memory.
 BIO_METHOD *ctls_bio_method(void);
 
+// Notes why the peer's certificate is rejected. A server adds its common name. `leaf` may be null.
+void ctls_reject_certificate(ctls_session *session, X509 *leaf, const char *reason);
 // Called by OpenSSL to verify a certificate chain.
 int ctls_verify_chain(X509_STORE_CTX *store, void *context);
 // Verifies a chain that X509_verify_cert has rejected, with the issuers that Go would choose. Returns 1 if it is valid.

@@ -186,8 +186,8 @@ enum ctls_status ctls_handshake(ctls_session *session) {
     }
     const char *refusal = check_resumed(session);
     if (refusal) {
-        session->rejected_certificate = 1;
-        return fail(session, refusal);
+        ctls_reject_certificate(session, SSL_get0_peer_certificate(session->ssl), refusal);
+        return fail(session, NULL);
     }
     return CTLS_DONE;
 }

@@ -81,11 +81,34 @@ const char *ctls_check_certificate(const ctls_context *context, X509 *certificat
     return NULL;
 }
 
+void ctls_reject_certificate(ctls_session *session, X509 *leaf, const char *reason) {
+    enum { MAX_NAME_BYTES = 64 };
+    session->rejected_certificate = 1;
+    size_t count = 0;
+    // A client knows which server it has called, but a server would only know an address.
+    unsigned char *name = leaf && session->context->is_server ? ctls_common_name(leaf, &count) : NULL;
+    if (count > MAX_NAME_BYTES) count = MAX_NAME_BYTES;
+    // Nobody vouches for the name, and it goes into logs.
+    for (size_t i = 0; i < count; i++)
+        if (name[i] < ' ' || name[i] > '~') name[i] = '?';
+    if (count > 0) {
+        snprintf(session->failure, sizeof session->failure, "CN=%.*s: %s", (int)count, (const char *)name, reason);
+    } else {
+        snprintf(session->failure, sizeof session->failure, "%s", reason);
+    }
+    OPENSSL_free(name);
+}
+
 int ctls_verify_chain(X509_STORE_CTX *store, void *argument) {
     const ctls_context *context = argument;
     SSL *ssl = X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx());
     ctls_session *session = SSL_get_app_data(ssl);
-    if (X509_verify_cert(store) != 1 && !ctls_find_path(store, context->authorities)) return 0;
+    if (X509_verify_cert(store) != 1 && !ctls_find_path(store, context->authorities)) {
+        const char *reason = X509_verify_cert_error_string(X509_STORE_CTX_get_error(store));
+        if (context->is_server && context->verifies)
+            ctls_reject_certificate(session, X509_STORE_CTX_get0_cert(store), reason);
+        return 0;
+    }
     STACK_OF(X509) *chain = X509_STORE_CTX_get0_chain(store);
     if (session->host && !ctls_host_matches(sk_X509_value(chain, 0), session->host)) {
         X509_STORE_CTX_set_error(store, X509_V_ERR_HOSTNAME_MISMATCH);
@@ -94,8 +117,7 @@ int ctls_verify_chain(X509_STORE_CTX *store, void *argument) {
     for (int i = 0; i < sk_X509_num(chain); i++) {
         const char *refusal = ctls_check_certificate(context, sk_X509_value(chain, i), i == 0);
         if (!refusal) continue;
-        session->rejected_certificate = 1;
-        snprintf(session->failure, sizeof session->failure, "%s", refusal);
+        ctls_reject_certificate(session, sk_X509_value(chain, 0), refusal);
         // Tells OpenSSL to send the alert "bad certificate".
         X509_STORE_CTX_set_error(store, X509_V_ERR_CERT_REJECTED);
         return 0;

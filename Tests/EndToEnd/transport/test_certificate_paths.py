@@ -144,7 +144,7 @@ def test_check_explains_a_certificate_that_will_not_work(files, binary):
     assert "will reject" not in peer_warnings(files, "good", "a.test")
     assert "unable to get local issuer certificate" in peer_warnings(files, "good", "a.test", trusted="next")
     assert "certificate has expired" in peer_warnings(files, "late", "a.test")
-    assert "with which this one connects: unsu" in peer_warnings(files, "one-way", "a.test")
+    assert "with which this one connects: CN=one-way: unsu" in peer_warnings(files, "one-way", "a.test")
     said = check(files, "--listen-client-urls=https://127.0.0.1:1", "--advertise-client-urls=https://a.test:1,https://b.test:1",
                  "--cert-file", files.directory / "good.crt", "--key-file", files.directory / "good.key")
     assert "connect to https://b.test:1 will reject --cert-file: hostname mismatch" in said and "a.test" not in said

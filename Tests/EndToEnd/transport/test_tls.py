@@ -17,7 +17,7 @@ import pytest
 
 from certificates import Authority, SecureServer
 from curl import curl
-from harness import ETCDCTL_34, ETCDCTL_35, IS_ETCD, Client, Server, eventually, free_port, run, run_to_end
+from harness import ETCDCTL_34, ETCDCTL_35, IS_ETCD, Client, Server, eventually, free_port, moonctl_binary, run, run_to_end
 from live_files import complete_lines
 
 moonraft = pytest.mark.moonraft
@@ -158,6 +158,19 @@ def test_certificates_for_other_hosts_are_rejected(start, authority):
     with server.client(bad) as client:
         refused(lambda: client.range(b"k", timeout=3))
     assert eventually(lambda: refusals(server, "certificate"))[0]["detail"].endswith("none of the allowed hosts")
+
+
+@moonraft
+def test_doctor_names_a_client_whose_certificate_has_expired(start, authority):
+    root, expired = authority.issue("root"), authority.issue("billing")
+    authority.openssl("ca", "-config", "conf", "-batch", "-notext", "-in", "billing.csr", "-out", "billing.crt", "-extfile",
+                      "extensions", "-startdate", "20240101000000Z", "-enddate", "20240201000000Z")
+    server = start("--client-cert-auth", "--trusted-ca-file", authority.path("ca.crt"), identity=root)
+    doctor = [moonctl_binary(), "--endpoints", server.url, "--cacert", authority.path("ca.crt"), "--cert", root[0], "--key", root[1], "doctor"]
+    for _ in range(10):
+        with server.client(expired) as client:
+            refused(lambda: client.range(b"k", timeout=3))
+    eventually(lambda: "CN=billing: certificate has expired" in run(doctor, check=False).stdout, 40, 0.5)
 
 
 def resume(server, session, identity, *arguments):

@@ -30,9 +30,11 @@ import Testing
     @Test func clientsWithoutAGoodCertificateAreRejected() throws {
         #expect(try rejection(of: nil) == "the peer showed no certificate")
         let expired = authority.issue("expired", from: "20200101000000Z", until: "20200201000000Z")
-        #expect(try rejection(of: expired) == "certificate has expired")
+        #expect(try rejection(of: expired) == "CN=expired: certificate has expired")
+        let odd = authority.issue("a\tb", from: "20200101000000Z", until: "20200201000000Z")
+        #expect(try rejection(of: odd) == "CN=a?b: certificate has expired")
         let early = authority.issue("early", from: "20400101000000Z", until: "20400201000000Z")
-        #expect(try rejection(of: early) == "certificate is not yet valid")
+        #expect(try rejection(of: early) == "CN=early: certificate is not yet valid")
         #expect(try rejection(of: authority.server)?.contains("purpose") == true)
         let stranger = TestAuthority("another authority")
         #expect(try rejection(of: stranger.client)?.contains("issuer") == true)
@@ -48,7 +50,7 @@ import Testing
             options.revocations = list
             let bad = try SessionPair(own.clientOptions(revoked), options)
             #expect(bad.handshake().server == .failed)
-            #expect(bad.server.failure == "certificate revoked")
+            #expect(bad.server.failure == "CN=revoked: certificate revoked")
             let good = try SessionPair(own.clientOptions(own.client), options)
             #expect(good.handshake().isComplete)
         }
