@@ -9,8 +9,8 @@ package enum ErrorReason: String, CaseIterable, Sendable {
     /// The member knows no leader, or the cluster is still forming or has just been restored. Repeat it, on another
     /// member.
     case noLeader = "NO_LEADER"
-    /// The member is a learner, repairs itself, has a stalled disk or another lineage, lacks the cluster's plugins, or
-    /// has left its cluster. Repeat it on another member.
+    /// The member is a learner, repairs itself, has a stalled disk or another lineage, lacks the cluster's plugins,
+    /// cannot reach the provider that checks credentials, or has left its cluster. Repeat it on another member.
     case memberNotServing = "MEMBER_NOT_SERVING"
     /// The cluster waits for data from etcd. Wait for the cut-over.
     case awaitingMigration = "AWAITING_MIGRATION"
