@@ -101,4 +101,6 @@ package struct HandOverConfiguration: Sendable {
     package var priority = 0
     /// For how long the other member must be clearly faster. `Succession` derives its other waits from this.
     package var minWait: Duration = .seconds(10)
+    /// The wait is this many times shorter for a leader that is far slower from the start.
+    package var hurryFactor = 20
 }

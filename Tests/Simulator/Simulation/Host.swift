@@ -118,6 +118,7 @@ extension Simulation {
         replica.clusterVersion = "3.6.0"
         replica.activationTimeout = .seconds(3)
         replica.handOver.minWait = SimulatedRanking.minWait(in: self)
+        replica.handOver.hurryFactor = 1
         replica.joinWait = .nanoseconds(Self.joinWait)
         if release == .held { replica.maxFeatureLevel = .oldest }
         replica.wantedMembers = pod(of: member)?.wanted

@@ -79,6 +79,11 @@ struct LeaderRanking {
         return other.priority > leader.priority ? .lowerPriority : nil
     }
 
+    /// Whether clients suffer enough under this leader that waiting costs more than a needless hand-over.
+    func isFarFaster(_ candidate: Candidate) -> Bool {
+        commitTime(of: leader) > commitTime(of: candidate.candidacy) + .milliseconds(250)
+    }
+
     /// A member serves no writes without a link to the leader.
     func reachesEnoughVoters(_ candidate: Candidate) -> Bool {
         candidate.candidacy.reachedVoters >= leader.reachedVoters

@@ -47,6 +47,7 @@ struct Succession {
         var priorities: [MemberID: Int] = [:]
         /// The commit index at each tick of the last half election timeout.
         var recentCommits: [LogIndex] = []
+        var time = Duration.zero
         var attempt: Attempt?
         /// A transfer holds up writes, so they get some time after one has failed.
         var pausedUntil = Instant.distantPast
@@ -117,6 +118,7 @@ struct Succession {
         let roundTrips = situation.otherVoters.map(situation.liveness.roundTrip)
         own.update(roundTrips: roundTrips, isLeader: raft.role == .leader, now: situation.now)
         guard raft.role == .leader else { return nil }
+        tenure.time += configuration.tickInterval
         tenure.recentCommits = tenure.recentCommits.suffix(configuration.electionTicks / 2) + [raft.commitIndex]
         let ranking = ranking(in: situation)
         followOperator(ranking, in: situation)
@@ -227,7 +229,11 @@ struct Succession {
                 return false
             }
             let backoff = reason == .lowerPriority ? priorityBackoff : speedBackoff
-            return record.betterTime >= backoff.time(at: situation.now) && ranking.reachesEnoughVoters(candidate)
+            // A slow member may win an election. But if all disks become slow, its figure may only be the first to show it.
+            let isUrgent = tenure.time < configuration.handOver.minWait && ranking.isFarFaster(candidate)
+            let hurry = isUrgent ? configuration.handOver.hurryFactor : 1
+            return record.betterTime * hurry >= backoff.time(at: situation.now)
+                && ranking.reachesEnoughVoters(candidate)
         }
         guard let candidate = ranking.candidates.first(where: { $0.id == target }),
             let reason = ranking.advantage(of: candidate), mayBegin(reason, in: situation)
