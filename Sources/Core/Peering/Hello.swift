@@ -203,6 +203,8 @@ extension PeerInfo {
         precedence.activeVoters = Int(clamping: hello.activeVoters)
         precedence.concession = Precedence.Concession(rawValue: UInt8(clamping: hello.concession)) ?? .relayed
         precedence.isUnused = hello.isUnused
+        precedence.copies = hello.copies
+        disputedMembers = hello.disputedMembers.map { MemberID($0) }
         isDamaged = hello.isDamaged
         isDiskFull = hello.isDiskFull
         candidacy = Candidacy(hello)
@@ -224,6 +226,8 @@ extension PeerInfo {
         hello.activeVoters = UInt64(precedence.activeVoters)
         hello.concession = UInt32(precedence.concession.rawValue)
         hello.isUnused = precedence.isUnused
+        hello.copies = precedence.copies
+        hello.disputedMembers = disputedMembers.map(\.rawValue)
         hello.isDamaged = isDamaged
         hello.isDiskFull = isDiskFull
         candidacy.write(to: &hello)

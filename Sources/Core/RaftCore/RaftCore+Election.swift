@@ -13,7 +13,9 @@ extension RaftCore {
         }
         tickSuspicion()
         let delay = isHalted ? Self.haltedElectionDelay * configuration.electionTicks : 0
-        let factor = electionBackoff.factor(in: term, electionTicks: configuration.electionTicks)
+        let factor =
+            isFasterThanQuorum && leader == nil
+            ? ElectionBackoff.maxFactor : electionBackoff.factor(in: term, electionTicks: configuration.electionTicks)
         if electionElapsed >= (randomizedElectionTicks + delay) * factor {
             if isPromotable {
                 electionElapsed = 0

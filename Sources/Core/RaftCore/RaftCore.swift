@@ -83,6 +83,9 @@ package struct RaftCore: Sendable {
     var ticksWithoutHeartbeat = 0
     var randomizedElectionTicks = 0
     var electionBackoff = ElectionBackoff()
+    /// Whether the voters that this member needs take more than an election timeout longer for a sync than it does. It then leaves
+    /// the first elections to them. Otherwise it would win every race, also if it fails again before their votes are durable.
+    package var isFasterThanQuorum = false
     var random: SeededGenerator
 
     // Candidates.

@@ -174,7 +174,7 @@ extension Replica {
     func membershipChanged() {
         effects.peers = machine.members
         effects.removedPeers = departedMembers
-        let summary = lineageSummary
+        let summary = view.announcedLineage
         announce {
             $0.membershipIndex = summary?.appliedIndex ?? 0
             $0.lineage = summary

@@ -198,7 +198,10 @@ extension Replica {
 
     func snapshotArrived(_ message: Message) {
         guard case .snapshot(let metadata) = message.body else { return }
-        if !backend.isInstalling, !participation.isEvicted, !participation.ignores(message.from) {
+        if participation.info(of: message.from)?.disputedMembers.contains(raft.id) == true {
+            // The transfer has begun before the alarm. This member's copy may be the only right one.
+            effects.warnings.append("this member installs no snapshot while its CORRUPT alarm is active")
+        } else if !backend.isInstalling, !participation.isEvicted, !participation.ignores(message.from) {
             step(message)
             if raft.snapshotBeingInstalled == metadata {
                 backend.accept(Installation(metadata, from: message.from, needsMarker: raft.installRestartsLog))

@@ -9,6 +9,14 @@ extension Replica {
         Succession.Situation(raft: raft, participation: participation, liveness: liveness, now: ticker.lastTick)
     }
 
+    /// By how much the fastest quorum syncs more slowly than this member. An unknown time counts as short.
+    var syncLeadOverQuorum: Duration {
+        let voters = raft.confState.voters
+        let others = voters.filter { $0 != raft.id }.map { participation.info(of: $0)?.candidacy.syncTime ?? .zero }
+        let slowest = others.sorted().prefix(voters.count / 2).last ?? .zero
+        return slowest - (leadership.succession.own.current.syncTime ?? .zero)
+    }
+
     /// - Returns: whether a transfer has begun.
     @discardableResult func handOver(_ reason: HandOverReason, among permitted: [MemberID]? = nil) -> Bool {
         guard let target = leadership.succession.begin(reason, among: permitted, in: situation) else { return false }

@@ -51,10 +51,12 @@ extension Replica {
     }
 
     var view: MemberView {
-        MemberView(
+        let keepsUp = raft.leader.map(isConnected) == true && machine.appliedTerm == raft.term
+        return MemberView(
             own: member, members: machine.members, departed: departedMembers, confState: raft.confState,
             lastIndex: raft.lastIndex, hasUnappliedChange: raft.hasUnappliedChange, lineage: lineageSummary,
-            featureLevel: machine.featureLevel, wanted: membership.management.wanted, hasLostQuorum: hasLostQuorum)
+            appliedWrite: keepsUp ? machine.lastWrite : nil, featureLevel: machine.featureLevel,
+            wanted: membership.management.wanted, hasLostQuorum: hasLostQuorum)
     }
 
     // MARK: Handshakes
@@ -100,7 +102,7 @@ extension Replica {
     /// Tells the peers what this member has applied. Needed after the entries that decide whether two members agree: the
     /// first of a term or of a lineage, and membership changes.
     func announceLineage() {
-        announce { [lineageSummary] in $0.lineage = lineageSummary }
+        announce { [summary = view.announcedLineage] in $0.lineage = summary }
     }
 
     /// Handles a message that Raft has rejected.
@@ -146,6 +148,9 @@ extension Replica {
         let connected = raft.confState.members.filter(isConnected)
         let precedence = Precedence(raft, machine, connected: connected)
         let isLeader = precedence.hasLeader && (raft.role == .leader || isSoleVoter)
+        participation.fullService.observe(
+            isComplete: precedence.hasLeader && serving == .yes && raft.confState.voters.allSatisfy(connected.contains),
+            at: configuration.wallClockOffset + now.uptime, electionTimeout: configuration.electionTimeout)
         if participation.mustAnnounce(machine.lastWrite) { announceLineage() }
         effects.handshakes += participation.review(precedence, isLeader: isLeader, connected: connected, view, now: now)
         // An entry that is not applied yet may be this very command.

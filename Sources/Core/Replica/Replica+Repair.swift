@@ -28,7 +28,11 @@ extension Replica {
         forgetRepairedPeers(now)
         compareHashes(now)
         let isDamaged = isDamaged
-        announce { $0.isDamaged = isDamaged }
+        let disputed = machine.hasCorruptAlarm ? raft.confState.members.filter(machine.isDisputed) : []
+        announce {
+            $0.isDamaged = isDamaged
+            $0.disputedMembers = disputed
+        }
         guard isRepairing else { return }
         followMembershipWhileHalted()
         seekRepair(now)

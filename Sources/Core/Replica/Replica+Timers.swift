@@ -21,6 +21,7 @@ extension Replica {
         countLateHeartbeats(pause)
         leadership.tick()
         raft.report(isDiskStalled: isStalled)
+        raft.isFasterThanQuorum = raft.leader == nil && syncLeadOverQuorum > configuration.electionTimeout
         if participation.isWaiting {
             continueBootstrapWait(now)
         } else if !participation.isEvicted {

@@ -187,6 +187,18 @@ package nonisolated struct Format_Hello: @unchecked Sendable {
     set {_uniqueStorage()._isUnused = newValue}
   }
 
+  /// The lineages that began while the sender's side had all its voters.
+  package var copies: [UInt64] {
+    get {_storage._copies}
+    set {_uniqueStorage()._copies = newValue}
+  }
+
+  /// The members that a CORRUPT alarm names, and whose data no snapshot may replace.
+  package var disputedMembers: [UInt64] {
+    get {_storage._disputedMembers}
+    set {_uniqueStorage()._disputedMembers = newValue}
+  }
+
   package var isDamaged: Bool {
     get {_storage._isDamaged}
     set {_uniqueStorage()._isDamaged = newValue}
@@ -297,7 +309,7 @@ fileprivate nonisolated let _protobuf_package = "moonraft.format"
 
 nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Hello"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}purpose\0\u{3}cluster_id\0\u{3}member_id\0\u{3}target_id\0\u{1}name\0\u{3}peer_urls\0\u{3}product_version\0\u{4}\u{2}cluster_token\0\u{2}\u{2}members\0\u{3}rejection_code\0\u{3}rejection_message\0\u{1}incarnation\0\u{1}run\0\u{3}is_waiting\0\u{1}incarnations\0\u{3}supported_feature_level\0\u{3}membership_index\0\u{4}\u{8}wanted_size\0\u{3}wanted_digest\0\u{3}is_stopping\0\u{3}asks_to_join\0\u{3}knows_leader\0\u{1}lineage\0\u{3}active_voters\0\u{1}concession\0\u{3}is_unused\0\u{3}is_damaged\0\u{3}max_feature_level\0\u{3}stopped_voters\0\u{1}gossip\0\u{4}\u{6}is_disk_full\0\u{4}\u{5}leader_priority\0\u{3}sync_microseconds\0\u{3}quorum_round_trip_microseconds\0\u{3}reached_voters\0\u{3}manual_move_term\0\u{c}\u{8}\u{1}\u{c}\u{a}\u{1}\u{c}\u{18}\u{3}\u{c}\u{14}\u{4}\u{c}F\u{1}\u{1}")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}purpose\0\u{3}cluster_id\0\u{3}member_id\0\u{3}target_id\0\u{1}name\0\u{3}peer_urls\0\u{3}product_version\0\u{4}\u{2}cluster_token\0\u{2}\u{2}members\0\u{3}rejection_code\0\u{3}rejection_message\0\u{1}incarnation\0\u{1}run\0\u{3}is_waiting\0\u{1}incarnations\0\u{3}supported_feature_level\0\u{3}membership_index\0\u{4}\u{8}wanted_size\0\u{3}wanted_digest\0\u{3}is_stopping\0\u{3}asks_to_join\0\u{3}knows_leader\0\u{1}lineage\0\u{3}active_voters\0\u{1}concession\0\u{3}is_unused\0\u{3}is_damaged\0\u{3}max_feature_level\0\u{3}stopped_voters\0\u{1}gossip\0\u{4}\u{6}is_disk_full\0\u{4}\u{5}leader_priority\0\u{3}sync_microseconds\0\u{3}quorum_round_trip_microseconds\0\u{3}reached_voters\0\u{3}manual_move_term\0\u{1}copies\0\u{3}disputed_members\0\u{c}\u{8}\u{1}\u{c}\u{a}\u{1}\u{c}\u{18}\u{3}\u{c}\u{14}\u{4}\u{c}F\u{1}\u{1}")
 
   fileprivate class _StorageClass {
     var _purpose: UInt64 = 0
@@ -327,6 +339,8 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
     var _activeVoters: UInt64 = 0
     var _concession: UInt32 = 0
     var _isUnused: Bool = false
+    var _copies: [UInt64] = []
+    var _disputedMembers: [UInt64] = []
     var _isDamaged: Bool = false
     var _maxFeatureLevel: UInt32 = 0
     var _stoppedVoters: [UInt64] = []
@@ -373,6 +387,8 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
       _activeVoters = source._activeVoters
       _concession = source._concession
       _isUnused = source._isUnused
+      _copies = source._copies
+      _disputedMembers = source._disputedMembers
       _isDamaged = source._isDamaged
       _maxFeatureLevel = source._maxFeatureLevel
       _stoppedVoters = source._stoppedVoters
@@ -436,6 +452,8 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
         case 52: try { try decoder.decodeSingularUInt32Field(value: &_storage._quorumRoundTripMicroseconds) }()
         case 53: try { try decoder.decodeSingularUInt32Field(value: &_storage._reachedVoters) }()
         case 54: try { try decoder.decodeSingularUInt64Field(value: &_storage._manualMoveTerm) }()
+        case 55: try { try decoder.decodeRepeatedFixed64Field(value: &_storage._copies) }()
+        case 56: try { try decoder.decodeRepeatedUInt64Field(value: &_storage._disputedMembers) }()
         default: break
         }
       }
@@ -556,6 +574,12 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
       if _storage._manualMoveTerm != 0 {
         try visitor.visitSingularUInt64Field(value: _storage._manualMoveTerm, fieldNumber: 54)
       }
+      if !_storage._copies.isEmpty {
+        try visitor.visitPackedFixed64Field(value: _storage._copies, fieldNumber: 55)
+      }
+      if !_storage._disputedMembers.isEmpty {
+        try visitor.visitPackedUInt64Field(value: _storage._disputedMembers, fieldNumber: 56)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -592,6 +616,8 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
         if _storage._activeVoters != rhs_storage._activeVoters {return false}
         if _storage._concession != rhs_storage._concession {return false}
         if _storage._isUnused != rhs_storage._isUnused {return false}
+        if _storage._copies != rhs_storage._copies {return false}
+        if _storage._disputedMembers != rhs_storage._disputedMembers {return false}
         if _storage._isDamaged != rhs_storage._isDamaged {return false}
         if _storage._maxFeatureLevel != rhs_storage._maxFeatureLevel {return false}
         if _storage._stoppedVoters != rhs_storage._stoppedVoters {return false}

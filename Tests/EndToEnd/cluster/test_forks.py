@@ -10,7 +10,7 @@ import pytest
 
 from accounts import password
 from harness import ROOT, SERVER_BINARY, failure, moonctl_binary, run
-from mistakes import PAGE, Operator, Site, alarms, commands, corrupt, never, read, says, until, write
+from mistakes import PAGE, Operator, Site, alarms, commands, copy_volume, corrupt, never, read, says, until, write
 from plugin_files import without_tests
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(180)]
@@ -180,6 +180,26 @@ def test_old_members_without_writes_do_not_undo_a_recovery(tmp_path, is_managed)
     if is_managed:
         site.settle(3)
     assert read(survivor, b"key/") == written and alarms(survivor) == set()
+
+
+def test_a_written_copy_of_an_old_volume_does_not_stop_a_cluster_that_has_had_no_write_since(tmp_path):
+    site = Site(tmp_path)
+    site.form(3)
+    original, copy = site[0], site[3]
+    written = write(original, b"key/")
+    original.stop()
+    copy_volume(original.data, copy.data)
+    original.lose_volume()
+    assert read(original.spawn(), b"key/") == written
+    site.settle(3)
+    copy.cut_off()
+    copy.flags += ["--force-new-cluster"]
+    write(copy.spawn(), b"key/staging/")
+    copy.reconnect()
+    copy.serves_nobody("other_history")
+    until(lambda: alarms(original))
+    for member in site[:3]:
+        assert member.is_ready() and read(member, b"key/") == written
 
 
 def force_after_a_missed_write(site, *flags, meanwhile=lambda: None):

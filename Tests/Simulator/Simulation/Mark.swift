@@ -19,7 +19,7 @@ package enum Mark: Int, CaseIterable, Sendable {
     case stoppedBeforeJoining, emptyCopyDiscarded, earlierCopyReplaced, bothCopiesKept
     // Lineages.
     case otherEntries, otherEntryInRaft, forkMet, conceded, concessionRelayed, concessionEnded, otherLineageAlarm,
-        revisionRaised
+        revisionRaised, copyConceded
     // Liveness.
     case coreServed, coreServedWithSlowDisks, coreDissolved, coreMemberCutFromLeader, restoredMajorityServed
     // Releases.

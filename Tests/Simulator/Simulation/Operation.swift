@@ -50,6 +50,8 @@ struct Operation {
 }
 
 extension Operation.Kind {
+    var isDelete: Bool { if case .delete = self { true } else { false } }
+
     /// A name for the trace. Operations that go through the log are in capitals.
     var name: String {
         switch self {

@@ -155,7 +155,9 @@ extension Simulation {
         case .success(.applied(let applied)):
             let result = applied.result
             strict?.acknowledged(operation, result, index: applied.index, term: applied.term)
-            if mistake != nil, result.error == nil { checkWrite(operation, revision: result.revision, on: member) }
+            if mistake != nil, result.error == nil, !operation.kind.isDelete {
+                checkWrite(operation, revision: result.revision, on: member)
+            }
             noteLeases(operation, result)
             if result.error == nil { member.lastWrite = max(member.lastWrite, number) }
             trace.write(now, "#\(number) applied at \(applied.index), revision \(result.revision)")

@@ -40,6 +40,10 @@ struct DivergedPeer: Equatable {
         if side.isUnused != precedence.isUnused { return side.isUnused }
         // Without a leader only serializable reads are left. Clients would take them for an earlier state of the other side.
         guard side.hasLeader else { return conflict != .beginning }
+        let isCopy = side.copies.contains(lineage.identity.id)
+        if isCopy != precedence.copies.contains(own.identity.id) { return !isCopy }
+        // Whether an unapplied entry changes anything shows as soon as its leader has committed an entry.
+        guard !lineage.hasUnappliedWrite, !own.hasUnappliedWrite else { return false }
         let theirs = Claim(of: lineage, against: own)
         let ours = Claim(of: own, against: lineage)
         if theirs != ours { return theirs > ours }
@@ -98,7 +102,7 @@ struct DivergedPeers {
     mutating func decide(_ side: Precedence, _ view: MemberView?, now: Instant) {
         all.removeAll { now > $0.seenAt + Self.lifetime }
         let previous = winner.take()
-        guard let view, let own = view.lineage else { return }
+        guard let view, let own = view.announcedLineage else { return }
         winner = all.first { $0.prevails(over: side, own) }
         // A concession outlasts an election on the other side.
         if winner == nil, side.concession == .direct, let previous, now <= previous.seenAt + Self.lifetime,
@@ -114,7 +118,11 @@ struct DivergedPeers {
         if let recorded = own.identity.concededTo {
             return winner == nil && hasWithdrawn(recorded, view) ? nil : recorded
         }
-        guard let winner, winner.isServing, winner.hasWrites(missingFrom: own) else { return nil }
+        guard let winner, winner.isServing else { return nil }
+        // With its writes, a copy would win as soon as the original has restarted.
+        let isWrittenCopy =
+            winner.precedence.copies.contains(own.identity.id) && own.hasWrites(missingFrom: winner.lineage)
+        guard isWrittenCopy || winner.hasWrites(missingFrom: own) else { return nil }
         // A new or restored cluster that nobody has used only waits until the operator has stopped the old one.
         let isFresh = isUnused || (own.identity.cause == .restore && !own.hasWrites(missingFrom: winner.lineage))
         return isFresh ? nil : winner.lineage.identity.id
@@ -146,6 +154,8 @@ package struct Precedence: Equatable, Sendable {
     package var isUnused = false
     /// The voters that this member is in contact with, itself included; 0 without a leader.
     package var activeVoters = 0
+    /// The lineages that began while this side had all its voters (`FullService`).
+    package var copies: [UInt64] = []
 
     package init() {}
 
@@ -163,4 +173,29 @@ package struct Precedence: Equatable, Sendable {
 
     package var hasLeader: Bool { activeVoters > 0 }
     var hasConceded: Bool { concession != .none }
+}
+
+/// For how long this member has seen its cluster with a leader and all voters.
+///
+/// A lineage that began in that time has taken over no member and rescues nothing: it was forced from a copy of a volume, or
+/// restored beside the cluster. Its writes therefore do not outweigh the cluster, even if that has had none since.
+struct FullService {
+    /// An election or a quick restart interrupts nothing. A longer gap may be an outage, or a pause of the whole cluster.
+    static let maxGapTimeouts = 3
+
+    /// Times since 1970.
+    private var period: (start: Duration, end: Duration)?
+    private var isComplete = false
+
+    mutating func observe(isComplete: Bool, at time: Duration, electionTimeout: Duration) {
+        self.isComplete = isComplete
+        if let end = period?.end, time - end > electionTimeout * Self.maxGapTimeouts { period = nil }
+        if isComplete { period = (period?.start ?? time, time) }
+    }
+
+    func includesBeginning(of lineage: Lineage) -> Bool {
+        guard isComplete, let period, lineage.id != 0 else { return false }
+        let beginning = Duration.microseconds(lineage.beganAt)
+        return period.start < beginning && beginning <= period.end
+    }
 }

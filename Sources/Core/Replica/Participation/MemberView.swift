@@ -17,6 +17,8 @@ struct MemberView {
     var hasUnappliedChange: Bool
     /// Nil while it has no state.
     var lineage: LineageSummary?
+    /// Its last applied write; nil unless it keeps up with a leader, and so will learn the outcome of later entries.
+    var appliedWrite: ClientWrite?
     var featureLevel: FeatureLevel
     /// Nil if the operator changes the membership.
     var wanted: WantedMembers?
@@ -24,6 +26,12 @@ struct MemberView {
     var hasLostQuorum: Bool
 
     var id: MemberID { own.id }
+    /// What it shows its peers. With a leader, an entry counts as a write only when it has turned out to change something.
+    var announcedLineage: LineageSummary? {
+        var summary = lineage
+        if let appliedWrite { summary?.lastWrite = appliedWrite }
+        return summary
+    }
     /// Whether the log holds nothing but the initial membership.
     var holdsNothing: Bool { lastIndex <= RaftLog.bootstrap.snapshotIndex }
     var isSoleVoter: Bool { confState.voters == [id] && confState.votersOutgoing.isEmpty }

@@ -31,6 +31,7 @@ struct Participation {
     /// Nil once this member takes part.
     private var wait: BootstrapWait?
     private(set) var divergedPeers = DivergedPeers()
+    var fullService = FullService()
     /// Whether this process has begun with an empty log.
     private let beganEmpty: Bool
     /// When this member starts the first election of a new cluster; nil if it does not.
@@ -96,6 +97,8 @@ struct Participation {
     mutating func review(
         _ precedence: Precedence, isLeader: Bool, connected: [MemberID], _ view: MemberView?, now: Instant
     ) -> [HandshakeEffect] {
+        var precedence = precedence
+        precedence.copies = knownCopies(connected: connected)
         var side = precedence
         if isLeader, side.hasConceded || peerInfo.precedence.concession == .direct { side.concession = .direct }
         divergedPeers.decide(side, view, now: now)
@@ -104,6 +107,17 @@ struct Participation {
         if isLeader, divergedPeers.winner != nil { side.concession = .direct }
         mayServe = !side.hasConceded && divergedPeers.winner == nil
         return announce { $0.precedence = side }
+    }
+
+    /// The diverged lineages that this member, or a peer that has run for longer, knows to be copies.
+    private func knownCopies(connected: [MemberID]) -> [UInt64] {
+        let copies = divergedPeers.all.filter { peer in
+            let identity = peer.lineage.identity
+            return peer.conflict == .fork
+                && (fullService.includesBeginning(of: identity)
+                    || connected.contains { reported[$0]?.precedence.copies.contains(identity.id) == true })
+        }
+        return Set(copies.map(\.lineage.identity.id)).sorted()
     }
 
     /// Whether the Hello needs this write. The first one of a term may be the first that another lineage lacks. And a Hello must
@@ -158,7 +172,7 @@ struct Participation {
             decision.warnings.append(check.view.conflict(with: diverged))
         }
         // The diverged peer may need this member's latest entry to see the conflict too.
-        decision.effects += announce { $0.lineage = check.view.lineage }
+        decision.effects += announce { $0.lineage = check.view.announcedLineage }
         // A process that was admitted can turn out to have another beginning. Its clone, which was not, must not disconnect it.
         let wasAdmitted = reported[diverged.id]?.incarnation == check.hello.peerInfo.incarnation
         if diverged.conflict == .entries || wasAdmitted {

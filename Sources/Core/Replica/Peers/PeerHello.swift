@@ -29,6 +29,8 @@ package struct PeerInfo: Equatable, Sendable {
     package var precedence = Precedence()
     /// Whether its database is damaged.
     package var isDamaged = false
+    /// The members that a CORRUPT alarm names. One that waits for a snapshot cannot learn that from the log.
+    package var disputedMembers: [MemberID] = []
     /// Whether its disk has no room for writes that add data.
     package var isDiskFull = false
     package var candidacy = Candidacy()

@@ -18,6 +18,9 @@ package struct LineageSummary: Equatable, Sendable {
     /// The summary of a copy without data.
     package init() {}
 
+    /// Whether `lastWrite` may still turn out to change nothing.
+    package var hasUnappliedWrite: Bool { lastWrite.index > appliedIndex }
+
     /// Whether the two have committed entries that cannot be in one log.
     package func hasOtherEntries(than other: LineageSummary) -> Bool {
         // Members send their Hello up to once a second, and nearly always have the same term starts.

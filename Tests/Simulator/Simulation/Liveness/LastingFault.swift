@@ -18,11 +18,10 @@ enum LastingFault: CaseIterable {
     case halted
 
     /// Whether Raft can keep a leader beside a member with this fault. Without pre-vote, a member that loses contact deposes
-    /// every leader (thesis 9.6). And a member that comes and goes wins every race against much slower disks.
-    func isTolerated(preVote: Bool, slowDisks: SlowDisks) -> Bool {
+    /// every leader (thesis 9.6).
+    func isTolerated(preVote: Bool) -> Bool {
         switch self {
-        case .sendsOnly, .partlyConnected: preVote
-        case .flapping, .crashLoop: preVote && slowDisks != .some
+        case .sendsOnly, .partlyConnected, .flapping, .crashLoop: preVote
         case .down, .paused, .isolated, .receivesOnly, .hungDisk, .slowDisk, .emptied, .halted: true
         }
     }

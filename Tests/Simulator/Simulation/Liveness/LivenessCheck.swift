@@ -103,9 +103,7 @@ extension LivenessCheck {
             let rest = core.filter { $0 !== member }
             if Self.isCore(rest, in: simulation) { core = rest }
         }
-        let faults = LastingFault.allCases.filter {
-            $0.isTolerated(preVote: simulation.knobs.preVote, slowDisks: simulation.hardware.slowDisks)
-        }
+        let faults = LastingFault.allCases.filter { $0.isTolerated(preVote: simulation.knobs.preVote) }
         self.init(simulation: simulation, core: core, faults: faults, limit: Self.limit(in: simulation))
     }
 

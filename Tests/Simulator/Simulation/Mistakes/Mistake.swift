@@ -7,7 +7,7 @@ enum Mistake: CaseIterable {
     case restoreBesideCluster, restoreTwice, forceInPartition, stagingBesideCluster, oldMajorityReturns
     case wrongSizes, damageBeforeShrink, restartWhileJoining
     case silentDivergence, copiedDivergence, stalledDisk, growthDuringRepair
-    case restoreWithoutMinority
+    case restoreWithoutMinority, copyBesideIdleCluster
 
     /// Nil for a run without a mistake.
     init?(seed: UInt64) {
@@ -18,7 +18,7 @@ enum Mistake: CaseIterable {
     /// Whether the cluster has managed membership; nil if the script works with both kinds.
     private var needsManagedMembership: Bool? {
         switch self {
-        case .wrongSizes, .damageBeforeShrink, .restartWhileJoining: true
+        case .wrongSizes, .damageBeforeShrink, .restartWhileJoining, .copyBesideIdleCluster: true
         case .growthDuringRepair, .restoreWithoutMinority: false
         default: nil
         }
@@ -45,7 +45,7 @@ enum Mistake: CaseIterable {
             knobs.initialMembers = 3
             // A member that lags behind the log gets a snapshot before any hashes can be compared.
             knobs.catchUpEntries = 1_000
-        case .growthDuringRepair: knobs.initialMembers = 3
+        case .growthDuringRepair, .copyBesideIdleCluster: knobs.initialMembers = 3
         default: break
         }
     }

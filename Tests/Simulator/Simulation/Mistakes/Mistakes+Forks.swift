@@ -71,6 +71,39 @@ extension Simulation {
         release([survivor])
     }
 
+    /// A backup is restored with the same token on a spare machine, and gets a write. The cluster has had none since the backup,
+    /// but it has run with all its members, and must go on.
+    func copyBesideIdleCluster() {
+        endAllFaults()
+        ledger.isReadOnly = true
+        defer { ledger.isReadOnly = false }
+        pass(2 * knobs.requestTimeout + 20 * knobs.electionTimeout)
+        guard awaitCluster(of: wantedSize), let backup = servingLeader?.backend.state else { return }
+        let originals = current
+        let spare = Address(wantedSize + 1)
+        guard !originals.contains(where: { $0.address >= spare }) else { return }
+        allowForks()
+        let copy = restore(backup, on: [spare], naming: [spare], keepsToken: false)[0]
+        defer { wipe(spare) }
+        guard case .heal(let routes) = separate([copy]) else { return }
+        release([copy])
+        if wait(until: { copy.servesClients && copy.process?.replica.role == .leader }) {
+            issue(.put(key: Past.key(of: nextOperation), value: [1], lease: 0), client: nil, to: copy, by: "root")
+        }
+        pass(timeouts: 2...5)
+        for route in routes { network.heal(from: route.from, to: route.to) }
+        let hasStopped = wait(atMost: 20 * knobs.electionTimeout) {
+            // The copy dials the cluster, as it does if its list names these machines.
+            if var hello = copy.process.map({ self.hello(of: copy, $0) }) {
+                hello.isOfOtherCluster = true
+                post(.receivedHello(hello), to: faultRandom.pick(originals))
+            }
+            return originals.contains { $0.process?.replica.serving == .otherLineage }
+        }
+        checker.require(!hasStopped, "a copy stops the cluster that it was made from: \(restReport)")
+        if copy.backend.state.meta.lineage.concededTo != nil { marks.add(.copyConceded) }
+    }
+
     /// The whole cluster is restored twice from one backup.
     func restoreTwice() {
         let backup = faultRandom.pick(current).backend.state

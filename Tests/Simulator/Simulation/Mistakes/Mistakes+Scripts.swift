@@ -18,6 +18,7 @@ extension Simulation {
         case .forceInPartition: forceInPartition()
         case .stagingBesideCluster: stagingBesideCluster()
         case .oldMajorityReturns: oldMajorityReturns()
+        case .copyBesideIdleCluster: copyBesideIdleCluster()
         case .wrongSizes: setWrongSizes()
         case .damageBeforeShrink: damageBeforeShrink()
         case .restartWhileJoining: restartWhileJoining()
@@ -30,8 +31,9 @@ extension Simulation {
         pass(timeouts: 0...15)
     }
 
-    /// A write with a key of its own, or a read of the latest one.
+    /// A write with a key of its own, a read of the latest one, or a delete that changes nothing.
     func nextOperationOfLedger() -> Operation.Kind {
+        if ledger.isReadOnly, workRandom.chance(700) { return .delete(key: Past.key(of: nextOperation)) }
         if let last = ledger.sent.last, workRandom.chance(400) || ledger.isReadOnly {
             return .read(key: Past.key(of: last), isSerializable: false, revision: 0)
         }

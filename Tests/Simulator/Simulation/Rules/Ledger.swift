@@ -2,7 +2,7 @@
 struct Ledger {
     /// The writes that were sent, by operation.
     var sent: [UInt64] = []
-    /// While this is set, clients only read.
+    /// While this is set, clients change nothing.
     var isReadOnly = false
     /// When each acknowledged write was sent. Only looked up, never iterated.
     private(set) var acknowledged: [UInt64: Nanoseconds] = [:]

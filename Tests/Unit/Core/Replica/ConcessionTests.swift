@@ -51,6 +51,49 @@ private struct Fork {
         #expect(try fork.old.replica(1).serving == .evicted)
     }
 
+    @Test(arguments: [false, true])
+    func aWrittenCopyStopsOnlyAClusterThatLackedAMemberWhenItWasForced(wasComplete: Bool) throws {
+        let (original, copy) = (try Cluster.used(), try Cluster.used())
+        try original.give(wasComplete ? .reachable(3) : .unreachable(3), to: 1)
+        try original.pass(ticks: 100)
+        try copy.force(3, id: 8, second: UInt64(original.now.uptime.wholeSeconds - 1))
+        try copy.put("new", by: 3)
+        try original.give(.reachable(3), to: 1)
+        for _ in 0..<3 {
+            try original.give(.receivedHello(copy.hello(of: 3)), to: 1)
+            try copy.give(.receivedHello(original.hello(of: 1)), to: 3)
+            try original.pass(ticks: 10)
+            try copy.pass(ticks: 10)
+        }
+        #expect(try original.replica(1).serving == (wasComplete ? .yes : .otherLineage))
+        #expect(try copy.replica(3).machine.hasConceded == wasComplete)
+        #expect(try original.replica(1).machine.alarms.isEmpty != wasComplete)
+    }
+
+    @Test func aClusterThatHasStoodStillDoesNotTakeARecoveryForACopy() {
+        func isCopy(afterPause pause: Duration) -> Bool {
+            var service = FullService()
+            for time in [.seconds(1), .seconds(2), .seconds(2) + pause] as [Duration] {
+                service.observe(isComplete: true, at: time, electionTimeout: .seconds(1))
+            }
+            return service.includesBeginning(of: Lineage().forced(at: 1, id: 8, time: 2_500_000))
+        }
+        #expect(isCopy(afterPause: .seconds(3)) && !isCopy(afterPause: .seconds(4)))
+    }
+
+    @Test func aTransactionThatWillChangeNothingDoesNotWinWhileItIsUnapplied() throws {
+        let fork = try Fork()
+        try fork.forced.put("new", by: 3)
+        fork.old.stallDisks(of: [2])
+        #expect(try !fork.old.propose(Command.encode(kind: .txn, body: []), by: 1).wasApplied)
+        try fork.old.give(.receivedHello(fork.forced.hello(of: 3)), to: 1)
+        try fork.forced.give(.receivedHello(fork.old.hello(of: 1)), to: 3)
+        #expect(try fork.forced.replica(3).serving == .yes)
+        try fork.old.resumeDisks(of: [2])
+        try fork.meet()
+        #expect(try fork.serving() == [3] && fork.forced.replica(3).machine.alarms.isEmpty)
+    }
+
     @Test func whatAClusterDoesByItselfIsNoClientWrite() throws {
         let cluster = try Cluster.used()
         let machine = try cluster.replica(1).machine

@@ -278,6 +278,26 @@ import Testing
         #expect(try cluster.ticks { !cluster.snapshots.isEmpty } != nil)
     }
 
+    @Test(arguments: [false, true])
+    func aSnapshotThatBeganBeforeAnAlarmReplacesNothing(hasAlarm: Bool) throws {
+        let cluster = try cluster { options in
+            options.raft.maxRetainedEntries = 20
+            options.raft.maxCatchUpEntries = 20
+        }
+        cluster.crash(3)
+        for _ in 0..<100 {
+            try cluster.put("missed", by: 1)
+            try cluster.pass(ticks: 1)
+        }
+        try cluster.start(3)
+        #expect(try cluster.ticks { !cluster.snapshots.isEmpty } != nil)
+        if hasAlarm { try cluster.propose(Command.alarm(.activate, member: 3, type: .corrupt, origin: .client), by: 1) }
+        try cluster.pass(ticks: 1)
+        try cluster.exchangeHellos()
+        try cluster.sendSnapshots()
+        #expect(try cluster.version(of: "missed", at: 3) == (hasAlarm ? 0 : 100))
+    }
+
     @Test func anOperatorsAlarmStaysAlthoughAllCopiesAgree() throws {
         let cluster = try cluster()
         try cluster.propose(Command.alarm(.activate, member: 2, type: .corrupt, origin: .client), by: 1)
@@ -350,6 +370,7 @@ extension Cluster {
 
     fileprivate func expectRepair(of id: MemberID, sourceLocation: SourceLocation = #_sourceLocation) throws {
         for _ in 0..<200 where try replica(id).isRepairing {
+            if hashesHistories { try exchangeHellos() }
             try sendSnapshots()
             try pass(ticks: 1)
         }

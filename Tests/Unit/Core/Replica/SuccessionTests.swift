@@ -22,6 +22,30 @@ import Testing
         #expect(sites.reasons == [.slowDisk(syncTime: .milliseconds(200), successor: .zero)])
     }
 
+    @Test(arguments: [(200, false), (500, true)])
+    func aNewLeaderHandsOverAtOnceIfItIsFarSlower(syncTime: Int, moves: Bool) throws {
+        let sites = try Sites(minWait: .seconds(10))
+        sites.syncTime = { $0 == 1 ? syncTime : 0 }
+        #expect(try sites.leaders(during: 15) == (moves ? [1, 2] : [1]))
+    }
+
+    @Test(arguments: [(500, true), (2_000, false)])
+    func aMemberThatIsFarFasterThanItsQuorumCampaignsLast(syncTime: Int, isPrompt: Bool) throws {
+        let sites = try Sites()
+        let cluster = sites.cluster
+        sites.syncTime = { _ in syncTime }
+        try sites.leaders(during: 12)
+        cluster.crash(1)
+        try cluster.start(1)
+        try cluster.introduceAll()
+        func hasCampaigned(within ticks: Int) throws -> Bool {
+            try cluster.pass(ticks: ticks, for: [1])
+            return try cluster.replica(1).role != .follower
+        }
+        #expect(try hasCampaigned(within: 30) == isPrompt)
+        #expect(try hasCampaigned(within: 140))
+    }
+
     @Test func nothingMovesIfAllAreSlow() throws {
         let sites = try Sites()
         sites.syncTime = { $0 == 1 ? 300 : 200 }
