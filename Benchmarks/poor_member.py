@@ -23,10 +23,10 @@ from pathlib import Path
 TESTS = Path(__file__).resolve().parents[1] / "Tests"
 sys.path += [str(TESTS / "Long/torture"), str(TESTS / "EndToEnd/support")]
 
-from cluster import Member  # noqa: E402
-from harness import eventually, put_op  # noqa: E402
-from member_process import refuse_debug_build  # noqa: E402
-from trial import Trial, succeeds, wait_until_serving  # noqa: E402
+from cluster import Member
+from harness import eventually, put_op
+from member_process import refuse_debug_build
+from trial import Trial, succeeds, wait_until_serving
 
 KEYS = 200_000
 VALUE = b"x" * 256
