@@ -135,7 +135,7 @@ extension BackendThread {
             return failure
         }
         do throws(BackendError) {
-            while try rebuild.copyRecords(maxBytes: Self.rebuildStepBytes) > 0 {}
+            while try rebuild.copyRecords(maxBytes: Self.rebuildStepBytes) > 0 { noteProgress() }
             var position = 0
             while position < notes.deleted.count {
                 let end = min(position + Self.rebuildDeletions, notes.deleted.count)
@@ -143,6 +143,7 @@ extension BackendThread {
                     for revision in notes.deleted[position..<end] { try transaction.deleteRecord(revision) }
                 }
                 position = end
+                noteProgress()
             }
             try rebuild.copyState()
         } catch {

@@ -46,6 +46,8 @@ final class BackendThread: Sendable {
     private let onSlow: @Sendable (Duration) -> Void
     private let report: LogEventHandler
     let commitDurations: DurationHistogram
+    /// For how long the commit in progress has not moved; nil if there is none.
+    private let secondsWithoutProgress = Mutex<UInt64?>(nil)
     private let thread = Mutex<OwnedThread?>(nil)
     /// Not nil while a rebuild runs.
     let rebuildNotes = Mutex<RebuildState?>(nil)
@@ -82,7 +84,21 @@ final class BackendThread: Sendable {
     }
 
     /// Queues a commit. Only the replica calls this.
-    func commit(_ pending: PendingCommit) { jobs.post(.commit(pending)) }
+    func commit(_ pending: PendingCommit) {
+        secondsWithoutProgress.withLock { $0 = 0 }
+        jobs.post(.commit(pending))
+    }
+
+    /// Call it once a second. Returns for how many seconds a commit has waited for the disk.
+    func countSecondWithoutProgress() -> UInt64 {
+        secondsWithoutProgress.withLock { seconds in
+            seconds? += 1
+            return seconds ?? 0
+        }
+    }
+
+    /// The disk has responded, although the commit has to wait longer.
+    func noteProgress() { secondsWithoutProgress.withLock { $0? = 0 } }
 
     /// Replaces the backend's file by the file of a checked snapshot and passes the new state to `done`. Runs after
     /// all queued commits; the replica makes no new commit until it has adopted that state.
@@ -172,6 +188,7 @@ final class BackendThread: Sendable {
                 // If LMDB could not write its meta page, it rejects all later transactions. The file is not damaged.
                 guard error.isDiskFull else { throw shortage ?? error }
                 shortage = error
+                noteProgress()
                 guard volume?.makeRoom(for: .database, attempt: attempt) == true else { throw error }
                 freeUnusedSpace()
                 measureDisk()
@@ -187,6 +204,7 @@ final class BackendThread: Sendable {
         do throws(BackendError) {
             try update(pending)
         } catch {
+            secondsWithoutProgress.withLock { $0 = nil }
             // The member is stopping. Its log has these entries, and the next start applies them again.
             if error.isDiskFull, volume?.mayWait.load(ordering: .relaxed) == false { return }
             guard error.isDamage else { fatal("\(error)") }
@@ -201,6 +219,7 @@ final class BackendThread: Sendable {
         if elapsed > slowTime { onSlow(elapsed) }
         publishSizes()
         measureDisk()
+        secondsWithoutProgress.withLock { $0 = nil }
         onCommitted(pending)
     }
 

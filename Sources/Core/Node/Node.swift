@@ -334,10 +334,11 @@ package final class Node: Sendable {
     /// The store's revision; nil during a repair, because the store may be empty until then.
     package var trustedRevision: Int64? { status.serving == .repairing ? nil : store.currentRevision }
 
-    /// Notices a turn or a write to the log that does not end, usually because the disk hangs. The replica cannot report
-    /// that itself. Also samples the time of a sync. Call this once a second, on a thread that does not use the disk.
+    /// Notices a turn or a write to the log or the database that does not end, usually because the disk hangs. The replica cannot
+    /// report that itself. Also samples the time of a sync. Call this once a second, on a thread that does not use the disk.
     package func watchTurns() {
-        status.countSecond(logWaitSeconds: writer.countSecondWithoutProgress(), limit: options.replica.requestTimeout)
+        let waitSeconds = max(writer.countSecondWithoutProgress(), backend.countSecondWithoutProgress())
+        status.countSecond(diskWaitSeconds: waitSeconds, limit: options.replica.requestTimeout)
         if let time = writer.takeSyncSample() { _ = mailbox.offer(.syncMeasured(time)) }
     }
 

@@ -100,6 +100,21 @@ def test_members_that_keep_their_clients_still_report_that_their_disks_hang(tmp_
     until(lambda: leader.page("/health")[0] == 200)
 
 
+@pytest.mark.long
+@pytest.mark.skipif(COMPILER is None, reason="no C compiler")
+def test_a_single_member_whose_database_hangs_is_not_healthy(tmp_path, library):  # noqa: F811
+    member = Server(tmp_path, env={"LD_PRELOAD": str(library)}).start()
+    with member.client() as client:
+        with fault(member, "stall-database"):
+            client.put(b"key")
+            until((member.directory / "stalled").exists)
+            assert http_status(member.url + "/health")[0] == 200, "a slow commit is no stall"
+            until(lambda: http_status(member.url + "/health") == (503, b'{"health":"false","reason":"DISK STALLED"}'))
+            assert client.get(b"key")
+        until(lambda: http_status(member.url + "/health")[0] == 200)
+    member.stop()
+
+
 def test_a_timer_does_not_open_a_cluster_that_waits_for_a_migration(tmp_path):
     plugin = tmp_path / "plugins/beat"
     plugin.mkdir(parents=True)

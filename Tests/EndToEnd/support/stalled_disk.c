@@ -3,8 +3,9 @@
  * It concerns the files below a directory `sinks`. While the working directory has a file `stall-CALL`, that call does not
  * return, and it creates the file `stalled`. While it has a file `full`, writes fail with ENOSPC.
  *
- * While it has a file `stall-member`, writes and syncs of the log and the database hang instead. While it has a file
- * `slow-member`, each of their syncs takes 100 ms.
+ * While it has a file `stall-member`, writes and syncs of the log and the database hang instead, and with
+ * `stall-database` only the syncs of the database. While it has a file `slow-member`,
+ * each of their syncs takes 100 ms. While it has a file `stall-install`, a snapshot that takes the place of the database hangs.
  */
 #define _GNU_SOURCE
 #include <errno.h>
@@ -18,6 +19,8 @@
 static int is_sink(const char *path) { return strstr(path, "/sinks/") != NULL && strstr(path, "/sinks/.") == NULL; }
 
 static int is_member(const char *path) { return strstr(path, "/member/") != NULL; }
+
+static int is_database(const char *path) { return strstr(path, "/member/db/") != NULL; }
 
 static int has_path(int descriptor, int (*matches)(const char *)) {
     char link[64], path[4096] = {0};
@@ -34,6 +37,7 @@ static void hang(const char *marker) {
 int fdatasync(int descriptor) {
     if (has_path(descriptor, is_sink)) hang("stall-sync");
     if (has_path(descriptor, is_member)) hang("stall-member");
+    if (has_path(descriptor, is_database)) hang("stall-database");
     if (has_path(descriptor, is_member) && access("slow-member", F_OK) == 0) usleep(100000);
     return (int)syscall(SYS_fdatasync, descriptor);
 }

@@ -48,7 +48,7 @@ import Synchronization
     package let walBytesWritten = Atomic<UInt64>(0)
     package let syncs = RecentSyncs()
 
-    /// Whether a turn or a write to the log has lasted longer than a request may. `countSecond` writes it.
+    /// Whether a turn or a write to the log or the database has lasted longer than a request may. `countSecond` writes it.
     private let hasOverdueWork = Atomic<Bool>(false)
 
     /// Whether this member must not serve clients while authentication is off. It follows the configuration.
@@ -82,13 +82,13 @@ import Synchronization
     }
 
     /// Counts checks and not time, so a process that was paused as a whole does not look stalled.
-    func countSecond(logWaitSeconds: UInt64, limit: Duration) {
+    func countSecond(diskWaitSeconds: UInt64, limit: Duration) {
         let isTurnOverdue = availability.countSecondWithoutTurn() > limit.wholeSeconds
-        hasOverdueWork.store(isTurnOverdue || logWaitSeconds > limit.wholeSeconds, ordering: .relaxed)
+        hasOverdueWork.store(isTurnOverdue || diskWaitSeconds > limit.wholeSeconds, ordering: .relaxed)
         if isTurnOverdue, serving.level != .nothing, !isSoleVoter.load(ordering: .relaxed) { set(.stalled) }
     }
 
-    /// Whether this member has stopped applying. Unlike `serving`, it also says so if the member keeps its clients.
+    /// Whether this member has stopped applying or saving. Unlike `serving`, it also says so if the member keeps its clients.
     package var isStalled: Bool {
         let state = serving
         return state == .stalled || (state.level != .nothing && hasOverdueWork.load(ordering: .relaxed))

@@ -176,7 +176,7 @@ extension Metric {
         "moonraft_database_repairs_total", "Damaged databases that a good copy has replaced.")
     package static let alarms = gauge("moonraft_alarms", "Whether an alarm of this type is active on any member.")
     package static let stalled = gauge(
-        "moonraft_stalled", "Whether this member has stopped applying, even if it keeps its clients.")
+        "moonraft_stalled", "Whether this member has stopped applying or saving, even if it keeps its clients.")
     package static let serving = gauge(
         "moonraft_serving", "1 for the state of this member: it serves clients, or why it does not.")
     package static let proposalsPending = gauge(
