@@ -119,6 +119,9 @@ final class BackendThread: Sendable {
     /// Like `perform`, but always queues `body`.
     func performWithoutLimit(_ body: @escaping @Sendable (Backend) -> Void) { jobs.post(.perform(body)) }
 
+    /// Gives the memory that the process has freed, also that of the last commit, back to the system.
+    func returnFreeMemory() { performWithoutLimit { _ in moonraft_return_free_memory() } }
+
     /// Waits until everything queued before this call is done.
     func drain() {
         let signal = Mailbox<Int>(capacity: 1)

@@ -51,6 +51,9 @@ package struct MemoryBudget: Equatable, Sendable {
         return max(total - total / 16 - (32 << 20) - indexBytesInUse, total / 16)
     }
 
+    /// What earlier deletes may still hold when the next entry is applied. It fits into what ``delete(indexBytesInUse:)`` leaves.
+    package var pendingDeletes: Int { max(bytes, 128 << 20) / 32 }
+
     /// What the end of one lease may need. Nothing can reject that later, so it must also fit beside a large index.
     package var leaseEnd: Int { max(bytes, 128 << 20) / 8 * 3 }
 

@@ -104,6 +104,7 @@ final class ReplicaDriver {
         let now = Instant.now
         replica.clock.set(second: secondsSince1970(), now: now)
         let proposedBefore = replica.statistics.proposedBytes
+        let wasFullOfDeletes = replica.isFullOfDeletes
         for input in inputs {
             if case .snapshotArrived(let message) = input, !parts.files.hasFile(of: message) { continue }
             replica.handle(input, now: now)
@@ -114,6 +115,8 @@ final class ReplicaDriver {
         parts.status.mailbox.queuedBytes.subtract(
             replica.statistics.proposedBytes &- proposedBefore, ordering: .relaxed)
         inputs.removeAll(keepingCapacity: true)
+        // The next delete may run on another thread, which would not get the memory that this one has freed.
+        if wasFullOfDeletes, !replica.isFullOfDeletes { parts.backend.returnFreeMemory() }
         return now
     }
 

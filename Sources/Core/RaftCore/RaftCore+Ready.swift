@@ -31,6 +31,14 @@ extension RaftCore {
         return ready
     }
 
+    /// Hands out no committed entries until ``resumeDelivery()``. Those that the host has not applied come again then.
+    package mutating func pauseDelivery() {
+        isDeliveryPaused = true
+        deliveredIndex = appliedIndex
+    }
+
+    package mutating func resumeDelivery() { isDeliveryPaused = false }
+
     /// Whether something must become durable that is not part of a batch yet.
     ///
     /// A new commit index alone does not count. Losing it only costs a round after a restart.
@@ -64,7 +72,9 @@ extension RaftCore {
 
     private var isBatchDue: Bool { durability.isBatchRequired || (hasUnwrittenState && !isGathering) }
 
-    private var deliverableIndex: LogIndex { min(commitIndex, max(log.stableIndex, durability.earlyApply.lastIndex)) }
+    private var deliverableIndex: LogIndex {
+        isDeliveryPaused ? appliedIndex : min(commitIndex, max(log.stableIndex, durability.earlyApply.lastIndex))
+    }
 
     private var hasDeliverableEntries: Bool {
         deliverableIndex > deliveredIndex && !isHalted && pendingInstall == nil

@@ -65,6 +65,7 @@ package struct RaftCore: Sendable {
     package internal(set) var appliedIndex: LogIndex
     /// The last entry that was handed out for applying.
     var deliveredIndex: LogIndex
+    var isDeliveryPaused = false
     package internal(set) var role: Role = .follower
     package internal(set) var leader: MemberID?
     /// The membership at the applied index. A halted member may know a later one (RaftCore+Repair.swift).

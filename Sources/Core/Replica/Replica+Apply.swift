@@ -21,7 +21,7 @@ extension Replica {
             let end = min(position + configuration.maxEntriesPerApplyBatch, count)
             machine.store.beginBatch()
             while position < min(end, count) {
-                if !apply(entries[position], time, now) { count = position + 1 }
+                if !apply(entries[position], time, now) || isFullOfDeletes { count = position + 1 }
                 position += 1
             }
             machine.appliedAuth.update(machine.auth)
@@ -30,6 +30,7 @@ extension Replica {
         guard count > 0 else { return }
         let last = entries[count - 1]
         raft.applied(to: last.index)
+        if isFullOfDeletes { raft.pauseDelivery() }
         if machine.appliedTerm != termBefore || machine.isLineagePending != wasPending { announceLineage() }
         if machine.hasReadDamage, !isSoleVoter { return found(.records(machine.store.takeDamage()), now: now) }
         // The log on disk keeps everything that the backend has not committed. The log in memory keeps entries only
@@ -113,6 +114,7 @@ extension Replica {
 
     private func note(_ result: ApplyResult) {
         backend.schedule.applied(bytes: result.events?.bytes.count ?? result.effect.importedBytes)
+        if let batch = result.events { backend.schedule.deleted(needing: RequestCost.deleteBytes(of: batch)) }
         switch result.effect {
         case .compactionStarted: backend.schedule.beginCompaction()
         case .revisionRaised:

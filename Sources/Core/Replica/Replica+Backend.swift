@@ -10,6 +10,9 @@ extension Replica {
     /// Bytes that are applied but not committed to the backend.
     package var pendingBytes: Int { backend.schedule.pendingBytes }
 
+    /// Whether deletes hold so much memory that nothing is applied until the backend has them.
+    package var isFullOfDeletes: Bool { backend.schedule.isFullOfDeletes }
+
     /// Whether a commit to the backend is in progress.
     package var isCommitting: Bool { backend.schedule.isCommitting }
 
@@ -68,6 +71,7 @@ extension Replica {
     func backendCommitted(_ pending: PendingCommit, now: Instant) {
         if let records = pending.records { machine.store.release(records) }
         report(backend.schedule.committed(now: now))
+        if !isFullOfDeletes { raft.resumeDelivery() }
         let applied = WALSnapshot(index: pending.appliedIndex, term: pending.appliedTerm)
         backend.disk.committed(applied)
         let release = backend.schedule.releaseLog(
@@ -236,6 +240,7 @@ extension Replica {
         if machine.origin == 0 { machine.origin = installing.sender }
         raft.installed(snapshot: installing.metadata)
         let compacted = backend.endInstallation()
+        raft.resumeDelivery()
         statistics.snapshotsInstalled &+= 1
         stateReplaced(now)
         effects.restoredRevision = machine.store.currentRevision

@@ -19,6 +19,7 @@ extension Replica {
             return reject(batch, .tooManyRequests)
         }
         if raft.role == .leader {
+            guard admitsDeletes(in: batch.lazy.map(\.proposal.entry)) else { return reject(batch, .tooManyRequests) }
             let space = findSpace(for: batch.lazy.map(\.proposal.entry), now: now)
             if space.isDiskFull {
                 reject(space.postponed.map { batch[$0] }, .diskFull)
@@ -250,7 +251,7 @@ extension Replica {
         guard entries.allSatisfy({ rejection(of: $0) == nil }) else {
             return reject(request, .leaderChanged)
         }
-        guard !backend.schedule.isBacklogFull else {
+        guard !backend.schedule.isBacklogFull, admitsDeletes(in: entries) else {
             return reject(request, .tooManyRequests)
         }
         let space = findSpace(for: entries, now: now)
@@ -350,6 +351,19 @@ extension Replica {
         // A commit replaces the estimate by a measurement, so do not wait for the batch interval.
         if !decision.postponed.isEmpty { backend.schedule.requestCommit() }
         return decision
+    }
+
+    /// Admits one large delete at a time. Its tombstones take memory that the estimate of the next one has counted as free, so
+    /// that one returns to its member, which estimates it again.
+    func admitsDeletes(in entries: some Collection<[UInt8]>) -> Bool {
+        let limit = configuration.maxPendingDeleteBytes
+        guard entries.contains(where: { RequestCost.deleteBytes(of: $0, in: machine.store) > limit }) else {
+            return true
+        }
+        // A part of that batch may have been postponed.
+        if min(leaderState.largeDeleteIndex, raft.lastIndex) > machine.appliedIndex { return false }
+        leaderState.largeDeleteIndex = raft.lastIndex + LogIndex(entries.count)
+        return true
     }
 
     /// Runs at each tick.

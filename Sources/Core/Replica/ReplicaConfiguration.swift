@@ -42,6 +42,8 @@ package struct ReplicaConfiguration: Sendable {
     /// Applied bytes that are not in the backend yet. Above this limit proposals are rejected, and a follower takes no more
     /// entries.
     package var maxPendingBytes = 512 << 20
+    /// The same limit for the memory of deletes that are not in the backend yet. Above it, nothing is applied either.
+    package var maxPendingDeleteBytes = Int.max
     /// Entries applied per hold of the store's write lock. It limits how long readers wait.
     package var maxEntriesPerApplyBatch = 256
     /// A leader batches new entries if a recent commit took less than this (``CommitPacer``); 0: never.

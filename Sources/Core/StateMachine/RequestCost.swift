@@ -127,6 +127,27 @@ package struct RequestCost: Equatable, Sendable {
     /// The event and the record also hold a copy of the key each.
     static func deleteBytes(keys: Int, keyBytes: Int) -> Int { 170 * keys + 2 * keyBytes }
 
+    /// Only the ``deleteBytes`` of an entry, which needs no look at the store unless it deletes a range.
+    package static func deleteBytes(of entry: [UInt8], in store: MVCCStore) -> Int {
+        func bytes(_ operation: RequestOpView) -> Int {
+            switch operation {
+            case .deleteRange(let delete) where !delete.rangeEnd.isEmpty:
+                let search = store.search(for: delete)
+                return deleteBytes(keys: search.keys, keyBytes: search.keyBytes)
+            case .txn(let txn):
+                return max(txn.success.reduce(0) { $0 + bytes($1) }, txn.failure.reduce(0) { $0 + bytes($1) })
+            default: return 0
+            }
+        }
+        if Command.kind(of: entry) == .put { return 0 }
+        return entry.withUnsafeBytes { RequestOpView(entry: $0).map(bytes) ?? 0 }
+    }
+
+    /// The same for the deletes among the changes of an applied entry.
+    package static func deleteBytes(of batch: EventBatch) -> Int {
+        batch.events.reduce(0) { $1.isDelete ? $0 + deleteBytes(keys: 1, keyBytes: $1.key.count) : $0 }
+    }
+
     private mutating func add(_ delete: DeleteRangeRequestView, _ store: MVCCStore) {
         let search = store.search(for: delete)
         // One search of any width is free. Others may cover the same keys again.

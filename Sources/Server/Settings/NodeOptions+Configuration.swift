@@ -44,6 +44,7 @@ extension NodeOptions {
         replica.backendBatchBytes = memory.backlog / 4
         replica.leaseLimit = LeaseLimit(maxBytes: memory.leaseEnd)
         replica.maxPendingBytes = max(memory.maxBacklog, 4 * settings.limits.maxRequestBytes)
+        replica.maxPendingDeleteBytes = memory.pendingDeletes
         machine.maxResponseBytes = memory.builtResponse(settings.limits)
         store.maxSortBytes = machine.maxResponseBytes
         store.recentRecordBytes = min(store.recentRecordBytes, memory.recentRecords)

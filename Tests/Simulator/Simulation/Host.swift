@@ -224,6 +224,7 @@ extension ReplicaConfiguration {
         catchUpEntries = UInt64(knobs.catchUpEntries)
         maxLogGrowthBytes = knobs.segmentBytes
         maxEntriesPerApplyBatch = knobs.maxEntriesPerApplyBatch
+        if knobs.maxCommittedBytesPerReady == 500 { maxPendingDeleteBytes = 300 }
         historyComparisonInterval = knobs.historyComparison.map { .nanoseconds($0) }
     }
 }

@@ -33,6 +33,9 @@ struct BackendSchedule {
     private var unfrozenBytes = 0
     /// Bytes handed to the backend but not yet committed.
     private var frozenBytes = 0
+    /// The memory that deletes have needed, which is several times their bytes.
+    private var unfrozenDeleteBytes = 0
+    private var frozenDeleteBytes = 0
     /// When the commit in progress began; nil if there is none.
     private(set) var committingSince: Instant?
     /// Whether the commit in progress deletes records.
@@ -65,7 +68,10 @@ struct BackendSchedule {
 
     var isCommitting: Bool { committingSince != nil }
     var pendingBytes: Int { unfrozenBytes + frozenBytes }
-    var isBacklogFull: Bool { pendingBytes > configuration.maxPendingBytes }
+    var isBacklogFull: Bool { pendingBytes > configuration.maxPendingBytes || isFullOfDeletes }
+    /// The size of a delete in the log says nothing about its memory, so no limit on entries bounds that. And a member that
+    /// catches up or replays its log meets deletes together that have arrived one by one.
+    var isFullOfDeletes: Bool { unfrozenDeleteBytes + frozenDeleteBytes > configuration.maxPendingDeleteBytes }
 
     // MARK: What is due
 
@@ -113,6 +119,11 @@ struct BackendSchedule {
         unfrozenBytes += bytes
     }
 
+    mutating func deleted(needing bytes: Int) {
+        unfrozenDeleteBytes += bytes
+        if isFullOfDeletes { requestCommit() }
+    }
+
     /// Makes the next commit due at once.
     mutating func requestCommit() { nextCommit = .distantPast }
 
@@ -131,6 +142,7 @@ struct BackendSchedule {
         committingSince = now
         isCommittingDeletions = deletions > 0
         frozenBytes = exchange(&unfrozenBytes, with: 0)
+        frozenDeleteBytes = exchange(&unfrozenDeleteBytes, with: 0)
         unfrozenEntries = 0
         compaction?.records += deletions
         if !isCompacting { compaction?.isCommitting = true }
@@ -155,6 +167,7 @@ struct BackendSchedule {
     /// Ends the commit in progress without completing its waiters.
     mutating func endCommit() {
         frozenBytes = 0
+        frozenDeleteBytes = 0
         committingSince = nil
         isCommittingDeletions = false
     }
@@ -187,6 +200,7 @@ struct BackendSchedule {
     mutating func restart(at index: LogIndex) -> [CommitWaiter] {
         unfrozenEntries = 0
         unfrozenBytes = 0
+        unfrozenDeleteBytes = 0
         releasedIndex = index
         isCompacting = true
         return exchange(&compactionWaiters, with: [])

@@ -27,6 +27,9 @@ struct LeaderState {
     var quotaLedger = QuotaLedger()
     var repairRequests = RepairRequests()
 
+    /// The end of the last batch that had a large delete.
+    var largeDeleteIndex: LogIndex = 0
+
     /// Whether this leader has applied an entry of its term, and therefore all that earlier leaders have committed.
     private(set) var hasAppliedInTerm = false
     /// The level that this leader has put into its log in this term.

@@ -97,6 +97,51 @@ import Testing
         #expect(try cluster.version(of: "a", at: 3) == 2)
     }
 
+    /// Each of these deletes counts 172 bytes. The follower gets all of them in one append.
+    @Test(arguments: [(171, [1, 1, 1]), (172, [2, 1]), (516, [3])] as [(Int, [Int])], [1, 3] as [MemberID])
+    func deletesThatAreCommittedTogetherWaitForTheBackend(row: (limit: Int, batches: [Int]), member: MemberID) throws {
+        let cluster = try Cluster.led { if $0.memberID == member { $0.replica.maxPendingDeleteBytes = row.limit } }
+        let keys = ["a", "b", "c"]
+        for key in keys { try cluster.put(key, by: 1) }
+        let deletes = keys.map { key in
+            Command.encode(kind: .deleteRange, body: ByteWriter.encode { $0.string(1, key) })
+        }
+        let asked = try proposeTogether(deletes, cluster, at: 1)
+        let store = try cluster.replica(member).machine.store
+        var batches = [3 - store.keyCount]
+        while store.keyCount > 0, batches.count < 4 {
+            let before = store.keyCount
+            try cluster.replica(member).advanceBackend(cluster.now)
+            try cluster.settle()
+            batches.append(before - store.keyCount)
+        }
+        #expect(batches == row.batches && asked.allSatisfy(\.wasApplied))
+    }
+
+    @Test(arguments: [171, 172], [1, 2] as [MemberID])
+    func aLargeDeleteReturnsToItsMemberWhileAnotherIsNotApplied(limit: Int, member: MemberID) throws {
+        let cluster = try Cluster.led { $0.replica.maxPendingDeleteBytes = limit }
+        func delete(_ key: String, inTransaction: Bool, by id: MemberID) throws -> Asked {
+            let delete = ByteWriter.encode {
+                $0.string(1, key)
+                $0.string(2, key + "~")
+            }
+            let txn = ByteWriter.encode { $0.message(2, ByteWriter.encode { $0.message(3, delete) }) }
+            let entry =
+                inTransaction ? Command.encode(kind: .txn, body: txn) : Command.encode(kind: .deleteRange, body: delete)
+            return try cluster.propose(entry, by: id)
+        }
+        for key in ["a", "b", "c"] { try cluster.put(key, by: 1) }
+        cluster.loseAppends()
+        let first = try delete("a", inTransaction: false, by: 3)
+        #expect(try delete("b", inTransaction: true, by: member).rejection == (limit == 171 ? .tooManyRequests : nil))
+        let put = try cluster.put("d", by: member)
+        cluster.loseNothing()
+        try cluster.pass(ticks: 15)
+        #expect(first.wasApplied && put.wasApplied)
+        #expect(try delete("c", inTransaction: true, by: member).wasApplied)
+    }
+
     @Test func writesStopWhileTooMuchIsNotCommitted() throws {
         let cluster = try Cluster.led { $0.raft.maxUncommittedBytes = 100 }
         cluster.loseAppends()
