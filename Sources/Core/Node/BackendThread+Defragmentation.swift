@@ -44,7 +44,9 @@ extension BackendThread {
                 guard before.freePages > 0 else { return done(.done) }
                 let directory = backend.path
                 // A defragmentation gives space back, so it may use nearly all that is free.
-                volume?.lendBallast(toFree: before.inUseBytes + Self.rebuildMarginBytes)
+                guard volume?.lendBallast(toFree: before.inUseBytes + Self.rebuildMarginBytes) != false else {
+                    return done(.failed("the disk is full, and another program takes the space that is freed; stop it"))
+                }
                 try DiskSpace.check(directory, for: before.inUseBytes, leaving: Self.rebuildMarginBytes)
                 let rebuild = try BackendRebuild(of: backend)
                 rebuildNotes.withLock { $0 = RebuildState() }

@@ -5,6 +5,7 @@
 
 import CMoonraftSupport
 import MoonraftBase
+import MoonraftDisk
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftMetrics
@@ -329,7 +330,7 @@ extension BackendThread {
         OwnedThread(name: "install") { [self] in
             do {
                 if let keptPath { try Backend.setAside(directory: backend.path, as: keptPath) }
-                let replacement = try backend.replace(withFile: file, isVerified: true)
+                let replacement = try backend.replace(withFile: file, isVerified: true, on: volume?.disk ?? PosixDisk())
                 let state = try replacement.makeReader()
                 try state.renew()
                 let records = LMDBRecordReader(bulk: try replacement.makeReader(), fatal: fatal)

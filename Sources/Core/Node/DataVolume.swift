@@ -12,7 +12,7 @@ import Synchronization
 /// therefore gets a part of the ballast. When that is spent, it waits like a write to a disk that hangs.
 package final class DataVolume: Sendable {
     enum Writer {
-        /// The log, and the small files that a member needs to vote.
+        /// The log, and the small files that a member needs to vote or to install a snapshot.
         case log
         case database
     }
@@ -112,10 +112,7 @@ package final class DataVolume: Sendable {
             if missing <= 0 { return attempt <= Self.maxUnexplainedFailures || Self.isRecent(state.lastShortage) }
             state.lastShortage = .now
             hasReserve.store(false, ordering: .relaxed)
-            // A member serves while its database waits, but not without its log.
-            let kept = writer == .log ? 0 : budget.ballastBytesKeptForLog(usage) + 2 * Self.slackBytes
-            let rest = usage.ballastBytes - missing
-            if rest >= kept, shrinkBallast(to: rest) {
+            if missing <= spareBallast(usage, for: writer), shrinkBallast(to: usage.ballastBytes - missing) {
                 if writer == .database { extendDatabase(by: neededBytes) }
                 return true
             }
@@ -129,13 +126,32 @@ package final class DataVolume: Sendable {
     }
 
     /// Releases ballast if that makes so many bytes free. A database that has filled its disk could not shrink otherwise.
-    func lendBallast(toFree bytes: UInt64) {
+    ///
+    /// - Returns: false if another program takes what is released. A small part goes first, so the member keeps its reserve then.
+    func lendBallast(toFree bytes: UInt64) -> Bool {
+        let neededBytes = Int64(clamping: bytes) + Self.slackBytes
+        let before = usage()
+        guard neededBytes > before.freeBytes, spareBallast(before, for: .database) >= neededBytes - before.freeBytes
+        else { return true }
+        releaseBallast(toFree: before.freeBytes + 2 * Self.slackBytes)
+        usleep(Self.retryMicroseconds)
+        guard usage().freeBytes >= before.freeBytes + Self.slackBytes else { return false }
+        releaseBallast(toFree: neededBytes)
+        return true
+    }
+
+    private func releaseBallast(toFree bytes: Int64) {
         state.withLock { _ in
             let usage = usage()
-            let rest = usage.ballastBytes + usage.freeBytes - Int64(clamping: bytes) - Self.slackBytes
-            guard rest >= 2 * Self.slackBytes, rest < usage.ballastBytes else { return }
-            if shrinkBallast(to: rest) { hasReserve.store(false, ordering: .relaxed) }
+            let released = min(bytes - usage.freeBytes, spareBallast(usage, for: .database))
+            guard released > 0, shrinkBallast(to: usage.ballastBytes - released) else { return }
+            hasReserve.store(false, ordering: .relaxed)
         }
+    }
+
+    /// What a writer may have of the ballast. A member serves while its database waits, but not without its log.
+    private func spareBallast(_ usage: DiskBudget.Usage, for writer: Writer) -> Int64 {
+        usage.ballastBytes - (writer == .log ? 0 : budget.ballastBytesKeptForLog(usage) + 2 * Self.slackBytes)
     }
 
     private func shrinkBallast(to bytes: Int64) -> Bool {

@@ -72,7 +72,7 @@ struct OpenedData {
         var recovery = Self.recovery(options, place, directory)
         recovery.damage = damage
         recovered = try Recovered(
-            machine: machine, host: NodeRecovery(backend: backend, files: files, fatal: fatal), disk: disk,
+            machine: machine, host: NodeRecovery(backend: backend, files: files, disk: disk, fatal: fatal), disk: disk,
             options: recovery, contents: database.contents)
         if !database.damagedRecords.isEmpty {
             recovered.replica.handle(.damaged(.records(database.damagedRecords)), now: recovery.now)

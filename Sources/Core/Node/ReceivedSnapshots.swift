@@ -33,10 +33,10 @@ struct ReceivedSnapshots: Sendable {
     func remove(index: UInt64, term: UInt64) { try? PosixDisk().remove(path(index: index, term: term)) }
 
     /// Puts a file that the last run has left in the place of the backend's. That run may have been of an earlier release.
-    func install(index: UInt64, term: UInt64, in backend: Backend) throws {
+    func install(index: UInt64, term: UInt64, in backend: Backend, on disk: PosixDisk = PosixDisk()) throws {
         let path = path(index: index, term: term)
         try DatabaseMigration(backend.configuration).run(onSnapshot: path, of: backend)
-        try backend.replace(withFile: path).activate()
+        try backend.replace(withFile: path, on: disk).activate()
     }
 
     /// Removes all files but partial ones, which the transport owns. Called at start, after recovery.
@@ -106,6 +106,7 @@ struct ReceivedSnapshots: Sendable {
 struct NodeRecovery: RecoveryHost {
     let backend: Backend
     let files: ReceivedSnapshots
+    let disk: PosixDisk
     let fatal: FatalHandler
 
     func stateReader() throws -> any StateReader {
@@ -122,7 +123,7 @@ struct NodeRecovery: RecoveryHost {
 
     func installSnapshot(index: UInt64, term: UInt64) throws -> Bool {
         guard files.exists(index: index, term: term) else { return false }
-        try files.install(index: index, term: term, in: backend)
+        try files.install(index: index, term: term, in: backend, on: disk)
         backend.releaseReplaced()
         return true
     }

@@ -5,18 +5,22 @@ Method: each member has a tmpfs in a mount namespace of its own. A neighbour tak
 
 import json
 import os
+import subprocess
+import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import ExitStack, contextmanager, suppress
 
 import grpc
 import pytest
 
 from accounts import FLAGS, sign_in, switch_on
+from cluster import Cluster
 from clusters import http_status
 from harness import ROOT, SERVER_BINARY, Server, eventually, failure, put_op, refused, run
 from mistakes import Site, alarms, read, says, until, write
 from receivers import Webhook
+from stalled_disk import COMPILER, fault, library  # noqa: F401
 from volumes import MIB, mount  # noqa: F401
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(180)]
@@ -205,6 +209,53 @@ def test_a_neighbour_that_takes_every_freed_byte_stops_no_compaction_and_crashes
         work.result()
     volume.free()
     member.stop()
+
+
+@contextmanager
+def greedy_neighbour(volume):
+    """Takes every block as soon as it is free."""
+    volume.fill()
+    loop = ("import os, sys\nfile = os.open(sys.argv[1], os.O_WRONLY | os.O_APPEND)\nprint(flush=True)\nwhile True:\n"
+            " try: os.write(file, bytes(1 << 16))\n except OSError: pass")
+    with subprocess.Popen([sys.executable, "-c", loop, volume.path / "neighbour"], stdout=subprocess.PIPE) as process:
+        try:
+            process.stdout.readline()
+            yield
+        finally:
+            process.kill()
+
+
+def test_a_defragmentation_does_not_give_the_reserve_to_a_neighbour(tmp_path, mount):
+    member = Server(tmp_path)
+    volume = mount(member, 300)
+    ballast = volume.path / "member/ballast"
+    with member.start().client() as client:
+        for number in range(4):
+            client.put(b"d/%d" % number, os.urandom(MIB // 2))
+        client.compact(client.put(b"d/0").header.revision, physical=True)
+        with greedy_neighbour(volume):
+            until(lambda: is_full(member))
+            reserve = size(ballast)
+            assert "another program takes the space" in failure(client.call, "Maintenance.Defragment")[1]
+            assert size(ballast) >= reserve - MIB // 4
+        client.call("Maintenance.Defragment")
+    member.stop()
+
+
+@pytest.mark.skipif(COMPILER is None, reason="no C compiler")
+def test_a_snapshot_is_installed_although_a_neighbour_takes_every_freed_block(tmp_path, mount, library):  # noqa: F811
+    with Cluster(tmp_path, size=1) as cluster, ExitStack() as neighbour:
+        first, = cluster.start().list()
+        first.client.put(b"key", b"value")
+        joining = cluster.make()
+        volume = mount(joining, 40)
+        joining.env["LD_PRELOAD"] = str(library)
+        with fault(joining, "stall-install"):
+            cluster.add(first, member=joining)
+            until((joining.directory / "stalled").exists)
+            neighbour.enter_context(greedy_neighbour(volume))
+        until(lambda: not joining.alive() or joining.client.get(b"key", serializable=True, timeout=1))
+        assert joining.alive(), joining.tail()
 
 
 @pytest.mark.parametrize("has_reserve", [True, pytest.param(False, marks=pytest.mark.long)])

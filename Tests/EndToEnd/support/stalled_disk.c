@@ -42,6 +42,11 @@ int fdatasync(int descriptor) {
     return (int)syscall(SYS_fdatasync, descriptor);
 }
 
+int rename(const char *from, const char *to) {
+    if (strstr(from, ".snapshot") != NULL && is_database(to)) hang("stall-install");
+    return renameat(AT_FDCWD, from, AT_FDCWD, to);
+}
+
 ssize_t pwrite(int descriptor, const void *bytes, size_t count, off_t offset) {
     if (has_path(descriptor, is_member)) hang("stall-member");
     return syscall(SYS_pwrite64, descriptor, bytes, count, offset);

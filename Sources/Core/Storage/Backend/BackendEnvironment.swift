@@ -44,7 +44,7 @@ final class BackendEnvironment: @unchecked Sendable {
     init(path: String, configuration: BackendConfiguration, adopted: BackendSummary? = nil) throws(BackendError) {
         try checkLibraryVersion(toOpen: path)
         try onBackendDisk { () throws(DiskError) in
-            try BackendFiles.allocateLock(path, readers: configuration.maxReaders)
+            try BackendFiles.allocateLock(BackendFiles.lock(path), readers: configuration.maxReaders, on: PosixDisk())
         }
         self.path = path
         mapBytes = configuration.mapBytes

@@ -29,22 +29,24 @@ extension Backend {
     /// - Parameters:
     ///   - file: the path of the new file. The file is moved away from there.
     ///   - isVerified: whether this process has written or verified the file. Otherwise its structure is checked here.
+    ///   - disk: decides what happens if it is full.
     /// - Throws: either before anything has changed, or with the new file in place. The caller must stop the
     ///   process.
-    package func replace(withFile file: String, isVerified: Bool = false) throws(BackendError) -> BackendReplacement {
+    package func replace(withFile file: String, isVerified: Bool = false, on disk: PosixDisk = PosixDisk())
+        throws(BackendError) -> BackendReplacement
+    {
         if !isVerified { try Self.checkFile(file) }
-        let disk = PosixDisk()
         let directory = parentDirectory(of: file)
         try onBackendDisk { () throws(DiskError) in
+            // The new environment needs its own lock file (BackendEnvironment.swift). It must not count on the blocks of the old
+            // one, because another program may take them. A rebuild has one already.
+            let lock =
+                directory == BackendFiles.rebuild(path) ? BackendFiles.lock(directory) : BackendFiles.nextLock(path)
+            try BackendFiles.allocateLock(lock, readers: configuration.maxReaders, on: disk)
             try disk.rename(file, to: BackendFiles.data(path))
             try disk.synchronizeDirectory(path)
             try disk.synchronizeDirectory(directory)
-            // The new environment needs its own lock file (BackendEnvironment.swift).
-            if try disk.list(path).contains(BackendFiles.lockName) { try disk.remove(BackendFiles.lock(path)) }
-            // A full disk has no room for another one, but a rebuild has left its own.
-            if directory == BackendFiles.rebuild(path) {
-                try disk.rename(BackendFiles.lock(directory), to: BackendFiles.lock(path))
-            }
+            try disk.rename(lock, to: BackendFiles.lock(path))
         }
         return BackendReplacement(environments, try BackendEnvironment(path: path, configuration: configuration))
     }
@@ -86,16 +88,19 @@ package enum BackendFiles {
 
     static func lock(_ directory: String) -> String { directory + "/" + lockName }
 
+    static func nextLock(_ directory: String) -> String { lock(directory) + ".new" }
+
     /// Gives a new lock file its blocks. LMDB writes it through a memory map, so a full disk would raise SIGBUS.
-    static func allocateLock(_ directory: String, readers: UInt32) throws(DiskError) {
+    static func allocateLock(_ path: String, readers: UInt32, on disk: PosixDisk) throws(DiskError) {
         var status = stat()
-        let exists = stat(lock(directory), &status) == 0
-        if exists, status.st_blocks > 0 { return }
-        let disk = PosixDisk()
+        let exists = stat(path, &status) == 0
+        // An allocation that has failed can leave a part of the blocks, but not the whole size.
+        let bytes = UInt64(readers) * lockBytesPerReader
+        if exists, status.st_blocks > 0, status.st_size >= bytes { return }
         do throws(DiskError) {
-            let file = try disk.open(lock(directory), exists ? .readWrite : .createNew)
+            let file = try disk.open(path, exists ? .readWrite : .createNew)
             defer { try? disk.close(file) }
-            try disk.preallocate(file, size: UInt64(readers) * lockBytesPerReader)
+            try disk.preallocate(file, size: bytes)
         } catch {
             // LMDB reports the other errors, if they matter.
             if error.reason == .system(ENOSPC) { throw error }
