@@ -103,8 +103,11 @@ extension MVCCStore {
     package func indexGrowth(ofPut key: UnsafeRawBufferPointer) -> (bytes: Int, createsKey: Bool) {
         let keyOverheadBytes = 48
         return reading {
-            guard let entry = index.find(key) else { return (keyOverheadBytes + key.count, true) }
-            return (entry.older.appendCost + (entry.older.isEmpty ? KeyEntry.historyAddressBytes : 0), !entry.isLive)
+            let keyBytes = keyOverheadBytes + key.count
+            guard let entry = index.find(key) else { return (keyBytes, true) }
+            let versionBytes = entry.older.appendCost + (entry.older.isEmpty ? KeyEntry.historyAddressBytes : 0)
+            // A deleted key that is created again keeps the memory that the next compaction would have freed.
+            return entry.isLive ? (versionBytes, false) : (max(versionBytes, keyBytes), true)
         }
     }
 

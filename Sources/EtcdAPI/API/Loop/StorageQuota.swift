@@ -90,8 +90,11 @@ final class StorageQuota {
         if let growth = cost.indexGrowth {
             if store.isIndexFull { return .full }
             if growth.createsKeys, store.isIndexFullOfTombstones { return .fullOfTombstones }
-            let isAllowed = indexShares.withLockedValue {
-                $0.allows(growth, of: user, usedBytes: indexUse(for: growth), now: loop.now)
+            let isAllowed = indexShares.withLockedValue { shares in
+                shares.refund(growth, of: user, compactRevision: store.compactRevision) { key in
+                    key.withUnsafeBytes { store.metadata(of: $0)?.createRevision }
+                }
+                return shares.allows(growth, of: user, usedBytes: indexUse(for: growth), now: loop.now)
             }
             if !isAllowed { return .exceedsShare }
         }
@@ -117,17 +120,25 @@ final class StorageQuota {
         reservedBytes -= bytes
     }
 
-    /// - Returns: false if the index has no space for this write.
-    func takeIndexShare(_ growth: IndexGrowth, of user: String?) -> Bool {
-        if growth.bytes > 0, store.isIndexFull { return false }
-        if growth.createsKeys, store.isIndexFullOfTombstones { return false }
+    /// - Returns: nil if the index has no space for this write.
+    func takeIndexShare(_ growth: IndexGrowth, of user: String?) -> IndexShares.Claim? {
+        if growth.bytes > 0, store.isIndexFull { return nil }
+        if growth.createsKeys, store.isIndexFullOfTombstones { return nil }
         return indexShares.withLockedValue {
             $0.take(growth, of: user, usedBytes: indexUse(for: growth), now: loop.now)
         }
     }
 
-    /// A write that has taken these bytes of a share is applied, or has failed.
-    func finishIndexGrowth(_ bytes: Int) { indexShares.withLockedValue { $0.finish(bytes) } }
+    /// - Parameter changes: what the write has changed; nil if it has failed.
+    func finish(_ claim: IndexShares.Claim, changes: EventBatch?) {
+        var write: IndexShares.Write?
+        if claim.isCharged, let changes, changes.events.contains(where: { !$0.isDelete }) {
+            let created = changes.events.lazy.filter(\.created).randomElement()
+            write = IndexShares.Write(
+                revision: changes.revision, createdKey: created.map { Array(changes.bytes[$0.key]) })
+        }
+        indexShares.withLockedValue { $0.finish(claim, as: write) }
+    }
 
     // MARK: Waiting
 
@@ -190,10 +201,25 @@ final class StorageQuota {
 ///     up to 7/8           everybody, but no long keys
 ///     the last eighth     each user up to its share, which is a fraction of the free bytes
 ///
-/// Keys have no owner, so a member counts only what it has granted from the last eighth. Writes can fail, and compactions free what
-/// they have added, so no user is charged more than the whole index has grown. A user gets a new share from each member and
+/// Keys have no owner, so a member counts what the writes of a user have taken from the last eighth, until a compaction frees it.
+/// That is an estimate, so no user is charged more than the whole index has grown. A user gets a new share from each member and
 /// after a restart, but each is a fraction of the remainder, so most of that is left to the others.
 struct IndexShares {
+    /// The space of a write that has no result yet.
+    struct Claim {
+        fileprivate let bytes: Int
+        fileprivate let account: AccountID?
+
+        var isCharged: Bool { account != nil }
+    }
+
+    /// An applied write.
+    struct Write {
+        let revision: Int64
+        /// A random one of its new keys; nil if it has only updated keys.
+        let createdKey: [UInt8]?
+    }
+
     /// Longer keys are long. Kubernetes and other known programs stay below this.
     static let maxShortKeyBytes = 1024
     /// A share is renewed after this time.
@@ -202,11 +228,21 @@ struct IndexShares {
     static let minShareBytes = 2048
     /// Beyond this, the account that expires first is forgotten.
     private static let maxAccounts = 4096
+    /// A charge collects writes up to this fraction of the quota, which is a 32nd of the largest share for new keys.
+    private static let chargeDivisor = 2048
+    private static let maxChargesPerAccount = 128
 
     /// Updates have an account of their own, so they continue when a user can create no more keys.
-    private struct AccountID: Hashable {
+    fileprivate struct AccountID: Hashable {
         let user: String
         let createsKeys: Bool
+    }
+
+    /// The growth of several writes. To remember all their keys would take as much memory as the index needs for them, so a
+    /// random write stands for all.
+    private struct Charge {
+        var bytes: Int
+        var sample: Write
     }
 
     private struct Account {
@@ -215,8 +251,13 @@ struct IndexShares {
         /// How many shares in a row the user has exceeded before this one. Each halves the next, so a program that keeps trying
         /// gets about two shares in total.
         var exceededShares = 0
-        var grantedBytes = 0
         var isExceeded = false
+        var claimedBytes = 0
+        var charges: [Charge] = []
+        /// The last compaction for which the account has had its refund.
+        var compactRevision: Int64 = 0
+
+        var grantedBytes: Int { charges.reduce(claimedBytes) { $0 + $1.bytes } }
     }
 
     private let quotaBytes: Int
@@ -243,22 +284,52 @@ struct IndexShares {
         return chargedBytes + growth.bytes <= max(share, Self.minShareBytes)
     }
 
-    /// Charges a write to its user if it is allowed, and returns whether it is. If so, call ``finish(_:)`` when it has a result.
-    mutating func take(_ growth: IndexGrowth, of user: String?, usedBytes: Int, now: NIODeadline) -> Bool {
-        guard allows(growth, of: user, usedBytes: usedBytes, now: now) else { return false }
+    /// Nil if the write is not allowed. Otherwise call ``finish(_:as:)`` when it has a result.
+    mutating func take(_ growth: IndexGrowth, of user: String?, usedBytes: Int, now: NIODeadline) -> Claim? {
+        guard allows(growth, of: user, usedBytes: usedBytes, now: now) else { return nil }
         pendingBytes += growth.bytes
-        guard let id = accountID(growth, user, usedBytes) else { return true }
+        guard let id = accountID(growth, user, usedBytes) else { return Claim(bytes: growth.bytes, account: nil) }
         var account = account(id, usedBytes, now)
-        account.grantedBytes += growth.bytes
+        account.claimedBytes += growth.bytes
         accounts[id] = account
         if accounts.count > Self.maxAccounts, let first = accounts.min(by: { $0.value.expiresAt < $1.value.expiresAt })
         {
             accounts[first.key] = nil
         }
-        return true
+        return Claim(bytes: growth.bytes, account: id)
     }
 
-    mutating func finish(_ bytes: Int) { pendingBytes -= bytes }
+    /// - Parameter write: nil if it has added nothing.
+    mutating func finish(_ claim: Claim, as write: Write?) {
+        pendingBytes -= claim.bytes
+        guard let id = claim.account, var account = accounts.removeValue(forKey: id) else { return }
+        defer { accounts[id] = account }
+        // The account may have been renewed meanwhile.
+        account.claimedBytes = max(0, account.claimedBytes - claim.bytes)
+        guard let write else { return }
+        let isLastOpen = account.charges.last.map { $0.bytes < quotaBytes / Self.chargeDivisor } == true
+        let joinsLast = isLastOpen || account.charges.count == Self.maxChargesPerAccount
+        var charge = joinsLast ? account.charges.removeLast() : Charge(bytes: 0, sample: write)
+        charge.bytes += claim.bytes
+        if Int.random(in: 0..<charge.bytes) < claim.bytes { charge.sample = write }
+        account.charges.append(charge)
+    }
+
+    /// Returns to a user what compactions have freed: the versions that it has replaced, and those of its keys that are gone.
+    ///
+    /// - Parameter createRevision: that of a key; nil if it does not exist.
+    mutating func refund(
+        _ growth: IndexGrowth, of user: String?, compactRevision: Int64, createRevision: ([UInt8]) -> Int64?
+    ) {
+        guard let user else { return }
+        let id = AccountID(user: user, createsKeys: growth.createsKeys)
+        guard let last = accounts[id]?.compactRevision, last < compactRevision else { return }
+        accounts[id]?.compactRevision = compactRevision
+        accounts[id]?.charges.removeAll { charge in
+            let write = charge.sample
+            return write.revision <= compactRevision && write.createdKey.flatMap(createRevision) != write.revision
+        }
+    }
 
     mutating func noteRejection(_ growth: IndexGrowth, of user: String?, usedBytes: Int) {
         if let id = accountID(growth, user, usedBytes) { accounts[id]?.isExceeded = true }

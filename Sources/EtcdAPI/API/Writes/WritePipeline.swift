@@ -53,7 +53,8 @@ final class WritePipeline: ResponseWaiter, @unchecked Sendable {
     private let outlivesCall: Bool
     private var cost = RequestCost()
     private var reservedBytes: Int64 = 0
-    private var indexBytes = 0
+    /// Nil unless the index is scarce.
+    private var indexClaim: IndexShares.Claim?
     private var slot: ProposalWindow.Slot?
     /// The replica sets this before it responds, while the loop does not use it.
     private var times = ProposalTimes()
@@ -170,11 +171,11 @@ final class WritePipeline: ResponseWaiter, @unchecked Sendable {
     /// This comes last, because the writes that were ahead in the queues may have used up the share.
     private func takeIndexShare() {
         guard let growth = cost.indexGrowth else { return propose() }
-        guard context.quota.takeIndexShare(growth, of: indexUser) else {
+        indexClaim = context.quota.takeIndexShare(growth, of: indexUser)
+        guard indexClaim != nil else {
             release()
             return waitForSpace()
         }
-        indexBytes = growth.bytes
         propose()
     }
 
@@ -223,7 +224,7 @@ final class WritePipeline: ResponseWaiter, @unchecked Sendable {
     // MARK: Complete
 
     private func complete(_ result: ApplyResult, at position: Request.LogPosition) {
-        release(wasApplied: true)
+        release(wasApplied: true, changes: result.events)
         noteTimes(index: position.index)
         if result.error == .conflict, retryConflict(result, at: position) { return }
         request.trail?.applied(result)
@@ -300,9 +301,9 @@ final class WritePipeline: ResponseWaiter, @unchecked Sendable {
         }
     }
 
-    private func release(wasApplied: Bool = false) {
+    private func release(wasApplied: Bool = false, changes: EventBatch? = nil) {
         context.quota.release(exchange(&reservedBytes, with: 0))
-        if indexBytes > 0 { context.quota.finishIndexGrowth(exchange(&indexBytes, with: 0)) }
+        if let claim = indexClaim.take() { context.quota.finish(claim, changes: changes) }
         if let slot = slot.take() { context.proposals.release(slot, wasApplied: wasApplied) }
     }
 

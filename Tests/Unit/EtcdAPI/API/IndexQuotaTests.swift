@@ -26,9 +26,9 @@ import Testing
     private mutating func fill(as user: String?, newKeysOf length: Int = 50) -> Int {
         let growth = IndexGrowth(bytes: 1000, maxNewKeyBytes: length)
         let before = usedBytes
-        while usedBytes < 8_000_000, shares.take(growth, of: user, usedBytes: usedBytes, now: now) {
+        while usedBytes < 8_000_000, let claim = shares.take(growth, of: user, usedBytes: usedBytes, now: now) {
             usedBytes += growth.bytes
-            shares.finish(growth.bytes)
+            shares.finish(claim, as: .init(revision: 5, createdKey: length > 0 ? [1] : nil))
         }
         shares.noteRejection(growth, of: user, usedBytes: usedBytes)
         return usedBytes - before
@@ -78,11 +78,35 @@ import Testing
     @Test(arguments: [true, false]) mutating func writesThatAddNothingCountOnlyUntilTheyFinish(finishes: Bool) {
         let growth = IndexGrowth(bytes: 1000, maxNewKeyBytes: 50)
         var granted = 0
-        while granted < 500, shares.take(growth, of: "user", usedBytes: 7_200_000, now: now) {
+        while granted < 500, let claim = shares.take(growth, of: "user", usedBytes: 7_200_000, now: now) {
             granted += 1
-            if finishes { shares.finish(growth.bytes) }
+            if finishes { shares.finish(claim, as: nil) }
         }
         #expect(granted == (finishes ? 500 : 100))
+    }
+
+    /// Another user's growth takes the place of what the compaction frees, so the size of the index shows nothing.
+    @Test(
+        arguments: [
+            (50, 5, nil, true), (50, 5, 6, true), (50, 5, 5, false),
+            (50, 4, nil, false), (0, 5, 1, true), (0, 4, 1, false),
+        ] as [(Int, Int64, Int64?, Bool)])
+    mutating func aUserIsChargedUntilItsOwnWritesAreFreed(
+        keyBytes: Int, compacted: Int64, created: Int64?, isReturned: Bool
+    ) {
+        usedBytes = 7_000_000
+        fill(as: "user", newKeysOf: keyBytes)
+        let growth = IndexGrowth(bytes: 1000, maxNewKeyBytes: keyBytes)
+        shares.refund(growth, of: "user", compactRevision: compacted) { _ in created }
+        #expect(shares.allows(growth, of: "user", usedBytes: usedBytes, now: now) == isReturned)
+    }
+
+    @Test mutating func failedWritesAreNotChargedWhileOthersGrow() throws {
+        let growth = IndexGrowth(bytes: 1000, maxNewKeyBytes: 50)
+        for number in 0..<500 {
+            let claim = shares.take(growth, of: "user", usedBytes: 7_000_000 + number * 1000, now: now)
+            shares.finish(try #require(claim), as: nil)
+        }
     }
 
     @Test mutating func manyUsersTogetherCanReachTheAlarm() {
