@@ -57,6 +57,9 @@ package struct MemoryBudget: Equatable, Sendable {
     /// What the end of one lease may need. Nothing can reject that later, so it must also fit beside a large index.
     package var leaseEnd: Int { max(bytes, 128 << 20) / 8 * 3 }
 
+    /// The client connections whose sockets and TLS sessions fit beside the pool, even if all of them are busy.
+    package var connections: Int { max(bytes, 128 << 20) / (256 << 10) }
+
     // MARK: Limits within the parts
 
     /// Beyond this much of ``maxBacklog``, large writes wait.

@@ -142,6 +142,7 @@ extension RPCServerConfiguration {
     package init(_ settings: NodeConfiguration, _ pool: MemoryPool) {
         self.init(settings.options(), settings.options(), requestBytes: settings.limits.maxRequestBytes)
         maxConnections = settings.limits.connections == 0 ? nil : settings.limits.connections
+        affordableConnections = MemoryBudget(bytes: settings.limits.memoryBytes).connections
         weights = ClientWeights(settings)
         memory = pool
     }

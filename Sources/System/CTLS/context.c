@@ -187,7 +187,8 @@ static int set_rules(SSL_CTX *ssl, const struct ctls_options *options, char *mes
     SSL_CTX_set_options(
         ssl, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION | SSL_OP_CIPHER_SERVER_PREFERENCE
                  | SSL_OP_PRIORITIZE_CHACHA);
-    SSL_CTX_set_mode(ssl, SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
+    // Otherwise each session would keep two buffers of a whole record.
+    SSL_CTX_set_mode(ssl, SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER | SSL_MODE_RELEASE_BUFFERS);
 
     // Each context has ticket keys of its own. When the files change there is a new context, so a ticket never outlives
     // the authorities and revocations under which its session was verified.

@@ -68,8 +68,6 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
         try channel.syncOptions?.setOption(.allowRemoteHalfClosure, value: true)
         // Parallel requests need a connection each, and SwiftNIO keeps one buffer for each read of a cycle.
         try channel.syncOptions?.setOption(.maxMessagesPerRead, value: 1)
-        try channel.syncOptions?.setOption(
-            .recvAllocator, value: AdaptiveRecvByteBufferAllocator(minimum: 2048, initial: 16384, maximum: 32768))
         let operations = channel.pipeline.syncOperations
         let input = HTTP1InputGuard(
             limit: loop.configuration.maxHTTPHeadBytes, acceptedAt: acceptedAt)

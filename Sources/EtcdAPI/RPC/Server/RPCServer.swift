@@ -46,7 +46,8 @@ package final class RPCServer: Sendable {
     ) throws {
         self.group = group
         self.configuration = configuration
-        maxConnections = configuration.maxConnections ?? Self.descriptorLimit()
+        maxConnections =
+            configuration.maxConnections ?? min(Self.descriptorLimit(), configuration.affordableConnections)
         var loops: [ServerLoop] = []
         var boxes: [NIOLoopBoundBox<ActiveServices?>] = []
         var indexes: [ObjectIdentifier: Int] = [:]
@@ -170,9 +171,6 @@ package final class RPCServer: Sendable {
         var bootstrap = ServerBootstrap(group: group)
             .serverChannelOption(.backlog, value: configuration.listenBacklog)
             .childChannelOption(
-                .recvAllocator, value: AdaptiveRecvByteBufferAllocator(minimum: 2048, initial: 16384, maximum: 65536)
-            )
-            .childChannelOption(
                 .writeBufferWaterMark, value: .init(low: 128 << 10, high: 512 << 10))
         if isTCP {
             bootstrap =
@@ -188,15 +186,15 @@ package final class RPCServer: Sendable {
     private struct ConnectionRefused: Error {}
 
     private func install(_ channel: any Channel, _ transport: ServerTransport?) throws {
-        let admitted = openConnections.withLockedValue { count in
-            guard count < maxConnections else { return false }
+        let connections: Int? = openConnections.withLockedValue { count in
+            guard count < maxConnections else { return nil }
             count += 1
-            return true
+            return count
         }
         guard let index = indexes[ObjectIdentifier(channel.eventLoop)] else {
             preconditionFailure("a connection on a loop outside the server's group")
         }
-        guard admitted else {
+        guard let connections else {
             loops[index].refused(
                 .limit, PeerAddress(channel.remoteAddress), "\(maxConnections) connections are open")
             throw ConnectionRefused()
@@ -206,6 +204,7 @@ package final class RPCServer: Sendable {
         }
         // Without services, the server has been closed.
         guard let services = services[index].value else { throw ConnectionRefused() }
+        try SocketBuffers(connections: connections, poolBytes: configuration.memory.limit).apply(to: channel)
         let pipeline = channel.pipeline.syncOperations
         let client = AcceptedClient(channel, loops[index], isSecure: transport != nil)
         let meter = ReadPacer.Meter(client.share)

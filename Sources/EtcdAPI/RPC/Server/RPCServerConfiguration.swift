@@ -132,8 +132,10 @@ package struct RPCServerConfiguration: Sendable {
 
     // MARK: Connections
 
-    /// Accepted connections. If nil, it is the limit on open files minus 150, as in etcd.
+    /// Accepted connections. If nil, it is the limit on open files minus 150, as in etcd, but at most `affordableConnections`.
     package var maxConnections: Int? = nil
+    /// For how many connections there is memory outside the pool.
+    package var affordableConnections = Int.max
     /// Called for each refused connection, on its event loop.
     package var connectionRefused: (@Sendable (RefusedConnection) -> Void)?
     /// Length of the kernel's queue of connections that are not accepted yet.

@@ -50,8 +50,8 @@ package struct LimitsSection: SettingsSection {
     package let connections = Setting.integer(
         "limits.connections", default: 0, in: 0...10_000_000, unit: "connections",
         """
-        Maximum number of client connections. 0 means the process's limit of open files minus 150, which the node \
-        reserves for its own files.
+        Maximum number of client connections. 0 means 4 for each MiB of the memory budget, at least 512, but at \
+        most the process's limit of open files minus 150, which the node reserves for its own files.
         """)
 }
 
