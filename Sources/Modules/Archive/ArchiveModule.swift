@@ -42,8 +42,12 @@ package final class ArchiveModule: Module {
     }
 
     package func startServing() {
-        member.subscribe(as: "archive-events") { [weak self] _ in self?.followSettings() }
+        member.subscribe(as: "archive-events") { [weak self] _ in
+            self?.followSettings()
+            self?.abstainWithoutArchive()
+        }
         followSettings()
+        abstainWithoutArchive()
     }
 
     package func stop() {
@@ -60,6 +64,15 @@ package final class ArchiveModule: Module {
             archiver?.stop()
             start(with: member.settings.configuration)
         }
+    }
+
+    /// An event follows if another change of the record or of the leader gets in the way.
+    private func abstainWithoutArchive() {
+        guard archiver == nil, member.status.hasLeader,
+            let change = ArchiveVotes(member.records[ArchiveVotes.name])
+                .change(for: .init(abstaining: member.status.id), members: member.peers.members.map(\.id))
+        else { return }
+        member.records.compareAndSwap(change.current, to: change.value)
     }
 
     private func start(with configuration: NodeConfiguration) {

@@ -153,6 +153,69 @@ package nonisolated struct Format_ArchiveWriter: Sendable {
   fileprivate var _timeline: UInt32? = nil
 }
 
+/// The value of the named record "archive-votes": the settings of each member for the archive.
+package nonisolated struct Format_ArchiveVotes: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var votes: [Format_ArchiveVotes.Vote] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package nonisolated struct Rules: Sendable {
+    // SwiftProtobuf.Message conformance is added in an extension below. See the
+    // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+    // methods supported on all messages.
+
+    package var intervalSeconds: Int64 = 0
+
+    package var keep: Int64 = 0
+
+    package var retentionSeconds: Int64 = 0
+
+    package var changeIntervalMilliseconds: Int64 = 0
+
+    package var everyMember: Bool = false
+
+    /// The hash that the names of base backups have; 0 for no recipients.
+    package var recipients: UInt32 = 0
+
+    package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+    package init() {}
+  }
+
+  package nonisolated struct Vote: Sendable {
+    // SwiftProtobuf.Message conformance is added in an extension below. See the
+    // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+    // methods supported on all messages.
+
+    package var member: UInt64 = 0
+
+    /// Absent if the member has no archive.
+    package var rules: Format_ArchiveVotes.Rules {
+      get {_rules ?? Format_ArchiveVotes.Rules()}
+      set {_rules = newValue}
+    }
+    /// Returns true if `rules` has been explicitly set.
+    package var hasRules: Bool {self._rules != nil}
+    /// Clears the value of `rules`. Subsequent reads from it will return its default value.
+    package mutating func clearRules() {self._rules = nil}
+
+    /// Empty if each member has its own.
+    package var folder: String = String()
+
+    package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+    package init() {}
+
+    fileprivate var _rules: Format_ArchiveVotes.Rules? = nil
+  }
+
+  package init() {}
+}
+
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
 
 fileprivate nonisolated let _protobuf_package = "moonraft.format"
@@ -317,4 +380,133 @@ nonisolated extension Format_ArchiveWriter: SwiftProtobuf.Message, SwiftProtobuf
 
 nonisolated extension Format_ArchiveWriter.State: SwiftProtobuf._ProtoNameProviding {
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0NAMED\0\u{1}WORKING\0\u{1}FAILING\0\u{1}LACKS_ENTRIES\0")
+}
+
+nonisolated extension Format_ArchiveVotes: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ArchiveVotes"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}votes\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedMessageField(value: &self.votes) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.votes.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.votes, fieldNumber: 1)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Format_ArchiveVotes, rhs: Format_ArchiveVotes) -> Bool {
+    if lhs.votes != rhs.votes {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Format_ArchiveVotes.Rules: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = Format_ArchiveVotes.protoMessageName + ".Rules"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}interval_seconds\0\u{1}keep\0\u{3}retention_seconds\0\u{3}change_interval_milliseconds\0\u{3}every_member\0\u{1}recipients\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularInt64Field(value: &self.intervalSeconds) }()
+      case 2: try { try decoder.decodeSingularInt64Field(value: &self.keep) }()
+      case 3: try { try decoder.decodeSingularInt64Field(value: &self.retentionSeconds) }()
+      case 4: try { try decoder.decodeSingularInt64Field(value: &self.changeIntervalMilliseconds) }()
+      case 5: try { try decoder.decodeSingularBoolField(value: &self.everyMember) }()
+      case 6: try { try decoder.decodeSingularFixed32Field(value: &self.recipients) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.intervalSeconds != 0 {
+      try visitor.visitSingularInt64Field(value: self.intervalSeconds, fieldNumber: 1)
+    }
+    if self.keep != 0 {
+      try visitor.visitSingularInt64Field(value: self.keep, fieldNumber: 2)
+    }
+    if self.retentionSeconds != 0 {
+      try visitor.visitSingularInt64Field(value: self.retentionSeconds, fieldNumber: 3)
+    }
+    if self.changeIntervalMilliseconds != 0 {
+      try visitor.visitSingularInt64Field(value: self.changeIntervalMilliseconds, fieldNumber: 4)
+    }
+    if self.everyMember != false {
+      try visitor.visitSingularBoolField(value: self.everyMember, fieldNumber: 5)
+    }
+    if self.recipients != 0 {
+      try visitor.visitSingularFixed32Field(value: self.recipients, fieldNumber: 6)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Format_ArchiveVotes.Rules, rhs: Format_ArchiveVotes.Rules) -> Bool {
+    if lhs.intervalSeconds != rhs.intervalSeconds {return false}
+    if lhs.keep != rhs.keep {return false}
+    if lhs.retentionSeconds != rhs.retentionSeconds {return false}
+    if lhs.changeIntervalMilliseconds != rhs.changeIntervalMilliseconds {return false}
+    if lhs.everyMember != rhs.everyMember {return false}
+    if lhs.recipients != rhs.recipients {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Format_ArchiveVotes.Vote: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = Format_ArchiveVotes.protoMessageName + ".Vote"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}member\0\u{1}rules\0\u{1}folder\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.member) }()
+      case 2: try { try decoder.decodeSingularMessageField(value: &self._rules) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.folder) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if self.member != 0 {
+      try visitor.visitSingularUInt64Field(value: self.member, fieldNumber: 1)
+    }
+    try { if let v = self._rules {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+    } }()
+    if !self.folder.isEmpty {
+      try visitor.visitSingularStringField(value: self.folder, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Format_ArchiveVotes.Vote, rhs: Format_ArchiveVotes.Vote) -> Bool {
+    if lhs.member != rhs.member {return false}
+    if lhs._rules != rhs._rules {return false}
+    if lhs.folder != rhs.folder {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
 }

@@ -157,10 +157,8 @@ def test_one_member_with_an_old_file_does_no_harm(tmp_path):
         for member in others:
             member.flags = [*member.flags, "--backup.recipients", recipient]
         cluster.start()
-        eventually(lambda: metric(odd, "moonraft_backup_successes_total") >= 1)
-        before = set(archive.glob("*.db.age"))
-        eventually(lambda: metric(odd, "moonraft_backup_successes_total") >= 3)
-        assert before <= set(archive.glob("*.db.age")) and not list(archive.glob("*.db"))
+        eventually(lambda: all(metric(member, "moonraft_backup_successes_total") >= 2 for member in others), 30)
+        assert metric(odd, "moonraft_backup_successes_total") == 0 and not list(archive.glob("*.db"))
         assert "backup.recipients differs" in findings(odd)
 
 

@@ -404,18 +404,38 @@ def test_top_shows_the_age_of_the_archive_and_that_it_fails(start, tmp_path):
     assert metric(server, "moonraft_backup_restorable_timestamp_seconds") <= stuck
 
 
+def test_the_archive_of_most_members_gets_the_backups_also_if_the_writer_moves_to_another_folder(tmp_path):
+    directory = tmp_path / "archive"
+    with Cluster(tmp_path, 3, ["--backup.folder", str(directory), *QUICK]) as cluster:
+        leader = cluster.start().wait_leader()
+        writer = eventually(lambda: next((member for member in cluster.list() if "backup saved" in member.log_text()), None), 30)
+        other = next(member for member in cluster.followers() if member is not writer)
+        writer.kill()
+        writer.flags = ["--backup.folder", str(tmp_path / "stray")]
+        writer.spawn()
+        eventually(writer.status, 30)
+        # The leader would now name the only follower.
+        other.kill()
+        await_revision(eventually(lambda: leader.client.put(b"key"), 30).header.revision, directory)
+        assert not list(tmp_path.glob("stray/*.db")) and metric(writer, "moonraft_backup_restorable_timestamp_seconds") == 0
+
+
+def test_members_without_a_folder_leave_the_archive_to_the_one_that_has_it(tmp_path):
+    with Cluster(tmp_path, 3) as cluster:
+        cluster.list()[0].flags = ["--backup.folder", str(tmp_path / "archive"), *QUICK]
+        await_revision(cluster.start().wait_leader().client.put(b"key").header.revision, tmp_path / "archive")
+
+
 @pytest.mark.long
-def test_members_without_the_archive_report_the_window_and_the_proof_of_its_writer(tmp_path):
+def test_members_whose_folders_are_not_shared_report_that_they_get_no_backups(tmp_path):
     with Cluster(tmp_path, 3) as cluster:
         for member in cluster.list():
             member.flags = ["--backup.folder", str(member.directory / "archive"), *QUICK]
-        cluster.start().wait_leader().client.put(b"key")
-        written = time.time()
-
-        def times(name):
-            return {metric(member, "moonraft_backup_%s_timestamp_seconds" % name) for member in cluster.list()}
-        eventually(lambda: min(times("restorable")) > written and min(times("proven")) > 0, 30)
-        eventually(lambda: len(times("window_start")) == len(times("proven")) == 1, 30)
+        cluster.start().wait_leader()
+        eventually(lambda: sum("uses another place" in member.log_text() for member in cluster.list()) == 2, 60)
+        for member in cluster.list():
+            has_window = metric(member, "moonraft_backup_restorable_timestamp_seconds") > 0
+            assert has_window == bool(windows(member.directory / "archive")) != metric(member, "moonraft_backup_failing")
 
 
 # ---- Buckets ----

@@ -29,6 +29,7 @@ OCCASIONAL = [
     r"command 8( .*)?",  # moonctl asks for the alarms
     r"write set #[67]",  # a script runs again
     r"bucket meta: times #2",  # the clock steps
+    r"file archive/moonraft-settings-.*",  # only 0.8 writes and reads these
     r"record auditors #1 #6",  # a later report about the audit files
 ]
 ADVICE = """This release stores other bytes than the fixture of format %d:

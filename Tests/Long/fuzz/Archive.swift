@@ -18,8 +18,7 @@ func archiveHarnesses() throws -> [Harness] {
     }
     let names = """
         moonraft-1-20260131T120000Z-r5-2-3-i7-s0.db changes-1-20260131T120001Z-r6-2-3-i8-9-a.zst \
-        changes-1-20260131T120005Z-r9-2-3-i12-14-b.zst.age moonraft-1-20260131T120004Z-r8-2-3-i13-s5-t9-kf.db.age \
-        moonraft-settings-1-2-n1-24-0-82800-kf.txt
+        changes-1-20260131T120005Z-r9-2-3-i12-14-b.zst.age moonraft-1-20260131T120004Z-r8-2-3-i13-s5-t9-kf.db.age
         """
     return [
         Harness("age file", seeds: [encrypted]) { input in
@@ -45,7 +44,6 @@ func archiveHarnesses() throws -> [Harness] {
             let files = text.split(separator: " ").map(String.init)
             let timeline = Timeline(
                 id: 2, bases: files.compactMap(BackupName.init), changes: files.compactMap(ChangesName.init))
-            _ = files.map { SettingsName($0) }
             _ = (timeline.newest, timeline.endsWithoutBase, timeline.obsoleteChanges)
             _ = timeline.next(after: timeline.restorableIndex)
             try check(!timeline.windows.map(\.start).isEmpty)

@@ -20,8 +20,6 @@
 // - `moonraft-CLUSTER-TIME-rREVISION-HISTORY-WRITER-iINDEX-sSTEADY-tSECOND.db`: a backup
 // - `changes-CLUSTER-TIME-rREVISION-HISTORY-WRITER-iFIRST-LAST-CHECK.zst`: committed entries of the log
 // - `sha256-BACKUP.txt`: the SHA-256 of an encrypted base backup, in the format of `sha256sum`
-// - `moonraft-settings-CLUSTER-MEMBER-nNUMBER-KEEP-RETENTION-PERIOD.txt`: the settings of a member; it lists the
-//   recipients
 // - `moonraft-address-CLUSTER-HASH.txt`: nothing; a member has used the archive from the peer URL with this hash
 
 import MoonraftBase

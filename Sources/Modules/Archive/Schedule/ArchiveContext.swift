@@ -2,6 +2,7 @@ import MoonraftBase
 import MoonraftCryptography
 import MoonraftModuleKit
 import MoonraftRaftCore
+import MoonraftSettings
 import MoonraftStateMachine
 import Synchronization
 
@@ -19,12 +20,12 @@ final class ArchiveContext: Sendable {
         var listing = ArchiveListing()
         var period = RestorablePeriod()
         var steadyClock = SteadyClock()
-        /// Whom the last scan has told this member to encrypt for, or why it must not write; nil until that is known.
-        var recipients: Result<[AgeRecipient], ArchiveError>?
-        /// When this member first tried to record its settings.
-        var recordedAt: Instant?
-        /// What the log has said already about the recorded settings.
-        var warned: Set<SettingsWarning> = []
+        /// Whether a scan has found that the archive takes this member's backups.
+        var isScanned = false
+        /// Whether the newest base backup of the last scan has this member's recipients.
+        var hasOwnRecipients = false
+        /// Whether the archive has the base backup that the writer has reported. Otherwise the report is about another place.
+        var matchesReport = false
         /// Base backups that are still listed, but count as missing.
         var damaged: Set<String> = []
         /// The archive has lost objects up to this entry, which this member had written.
@@ -49,11 +50,6 @@ final class ArchiveContext: Sendable {
                 ?? true
         }
     }
-
-    enum SettingsWarning { case shortened, lengthened, writtenElsewhere }
-
-    /// How long the members need to record their settings, after a common start or a change for all.
-    static let settlingTime = Duration.seconds(3)
 
     let options: BackupOptions
     let store: any ObjectStore
@@ -84,11 +80,13 @@ final class ArchiveContext: Sendable {
     /// While members differ, this one may have the wrong data, which must not replace good backups. What no client may read is not
     /// worth a backup either, and a copy of an unfinished import could not be restored. A new cluster must first know
     /// its lineage.
-    var mayWrite: Bool {
+    var isFit: Bool {
         !member.status.hasCorruptAlarm && member.status.serving.isReadable
             && member.status.isPublished
             && !isOutdated()
     }
+
+    var mayWrite: Bool { isFit && refusal == nil }
 
     /// Whether the members share the work, so that one is named for it.
     var isShared: Bool { !options.everyMember && view().members.count > 1 }
@@ -103,14 +101,6 @@ final class ArchiveContext: Sendable {
     /// A member that has been replaced for a failure goes on reporting it, until another one has done better.
     var isRelieved: Bool { !isWriter && record?.state == .working }
 
-    /// - Throws: if this member must not write.
-    func recipients() throws -> [AgeRecipient] {
-        guard let result = progress.withLock({ $0.recipients }) else {
-            throw ArchiveError("the recipients of the archive are not known yet")
-        }
-        return try result.get()
-    }
-
     /// A store that ends its own calls gets no limit, because only the store sees whether a transfer moves.
     func makeWorkers() -> StoreWorkers {
         StoreWorkers(timeout: store.canHang ? member.snapshots.readerTimeout : nil)
@@ -118,12 +108,13 @@ final class ArchiveContext: Sendable {
 
     /// Lists the archive, and compares it with what this member has written.
     ///
-    /// - Throws: also if the archive belongs to another cluster, or does not take this member's recipients.
+    /// - Throws: also if the archive belongs to another cluster, or is encrypted and this member has no recipients.
     func scan(on workers: StoreWorkers) throws -> BackupPlan {
         let (written, scan) = progress.withLock { ($0.needsBase ? nil : $0.run, $0.listing.beginScan()) }
         func lacksWritten(_ timeline: Timeline) -> Bool {
             written.map { $0.timelineID == timeline.id && timeline.restorableIndex < $0.index } == true
         }
+        let reportedTime = record?.report.baseTime ?? 0
         var names = try list(on: workers)
         var plan = makePlan(names)
         var timeline = plan.timeline
@@ -137,10 +128,13 @@ final class ArchiveContext: Sendable {
         progress.withLock { progress in
             progress.listing.finish(scan, with: timeline)
             if let lostThrough { progress.lostThrough = lostThrough }
+            progress.hasOwnRecipients = plan.names.last.map { $0.recipients == options.recipientsHash } == true
+            if reportedTime > 0 { progress.matchesReport = plan.names.contains { $0.time >= reportedTime } }
         }
         try ArchiveOwnership.check(names, cluster: member.status.clusterID, allowed: options.allowedCluster)
         try recordAddresses(names, on: workers)
-        plan.options = try settle(names, newest: plan.names.last, on: workers)
+        try options.checkEncryption(of: names)
+        progress.withLock { $0.isScanned = true }
         if lostThrough != nil {
             statistics.withLock { $0.failures += 1 }
             member.events.log(
@@ -173,8 +167,6 @@ final class ArchiveContext: Sendable {
         }
     }
 
-    // MARK: Recorded settings
-
     /// The next scan repeats a write that has failed.
     private func recordAddresses(_ names: Set<String>, on workers: StoreWorkers) throws {
         let missing = try view().addresses.unrecorded(
@@ -184,61 +176,33 @@ final class ArchiveContext: Sendable {
         }
     }
 
-    /// Records this member's settings in the archive, and returns those by which it must write and delete.
-    private func settle(_ names: Set<String>, newest: BackupName?, on workers: StoreWorkers) throws -> BackupOptions {
+    // MARK: Settings
+
+    var ownVote: ArchiveVotes.Vote { .init(of: view().member, options, folder: PathResolver.normalized(store.location)) }
+
+    var storedVotes: ArchiveVotes { ArchiveVotes(member.records[ArchiveVotes.name]) }
+
+    var standing: ArchiveVotes.Standing {
         let view = view()
-        let settings = RecordedSettings(
-            names, cluster: member.status.clusterID, member: view.member, members: view.members, options)
-        if mayWrite { record(settings, on: workers) }
-        let isSettling =
-            view.members.count > 1
-            && progress.withLock { $0.recordedAt.map { clock.now() < $0 + Self.settlingTime } } != false
-        var result = settings.lengthening(options)
-        if !isSettling, result.keep > options.keep || result.keptSeconds > options.keptSeconds {
-            warnOnce(.lengthened, "another member keeps backups for longer than this one, so its retention applies")
-        }
-        if !isSettling, let record, record.state == .working, !settings.includes(record.member) {
-            warnOnce(
-                .writtenElsewhere,
-                "\(store.location) gets no backups, because the member that writes them uses another place. Give all "
-                    + "members one backup.folder that they share, or set backup.every-member")
-        }
-        let choice: RecordedSettings.Recipients
-        do {
-            choice = try settings.recipients(inUse: newest?.recipients, everyMember: options.everyMember)
-        } catch {
-            progress.withLock { $0.recipients = isSettling ? nil : .failure(error) }
-            if isSettling { return result }
-            throw error
-        }
-        if case .recorded(let name) = choice {
-            result.recipients = (try? recipients()) ?? []
-            if result.recipientsHash != name.recipients {
-                progress.withLock { $0.recipients = nil }
-                result.recipients = try workers.run { [store] _ in try store.recipients(in: name) }
-            }
-        }
-        // The others may be about to say that this new archive is encrypted.
-        let mustWait = isSettling && newest == nil && result.recipients.isEmpty
-        progress.withLock { $0.recipients = mustWait ? nil : .success(result.recipients) }
-        return result
+        return storedVotes.counting(ownVote).standing(of: view.member, voters: view.voters)
     }
 
-    /// The next scan repeats it after a failure. That must not stop this one, which may make room in a full store.
-    private func record(_ settings: RecordedSettings, on workers: StoreWorkers) {
-        progress.withLock { $0.recordedAt = $0.recordedAt ?? clock.now() }
-        if settings.isRecorded { return }
-        try? workers.run { [store, options] _ in try store.record(settings, recipients: options.recipients) }
-        guard let old = settings.replaced.last, old.keep > options.keep || old.keptSeconds > options.keptSeconds
-        else { return }
-        let text =
-            "this member has shortened its retention of backups from \(old.keptSeconds) s and \(old.keep) base backups to "
-            + "\(options.keptSeconds) s and \(options.keep); that applies once no other member of the archive keeps more"
-        warnOnce(.shortened, text)
+    /// The view with only those voters that may become the writer.
+    var viewOfCandidates: BackupView {
+        var view = view()
+        let (votes, voters) = (storedVotes.counting(ownVote), view.voters)
+        view.voters.removeAll { votes.standing(of: $0, voters: voters) == .excluded }
+        return view
     }
 
-    private func warnOnce(_ warning: SettingsWarning, _ text: String) {
-        if progress.withLock({ $0.warned.insert(warning).inserted }) { member.events.log(.note(.warning, text)) }
+    /// Why this member's settings keep it from writing.
+    var refusal: String? {
+        switch standing {
+        case .agreed: nil
+        case .undecided where progress.withLock({ $0.hasOwnRecipients }): nil
+        case .undecided: "no majority of the members has confirmed this member's settings in [backup]"
+        case .excluded: "most members have other settings in [backup] than this one"
+        }
     }
 
     // MARK: Status
@@ -263,7 +227,7 @@ final class ArchiveContext: Sendable {
     /// Tells the metrics what can be restored.
     func publishStatus() {
         if isOutdated() { return }
-        let record = record
+        let record = progress.withLock({ $0.matchesReport }) ? record : nil
         let own = ownReport
         let status = member.status
         var report = own
@@ -303,7 +267,7 @@ final class ArchiveContext: Sendable {
             // The log must be read after the scan, or later objects would look like those of another timeline.
             var plan = try scan(on: workers)
             try member.snapshots.catchUp()
-            guard mayWrite, isWriter, progress.withLock({ $0.recipients != nil }) else { return nil }
+            guard mayWrite, isWriter else { return nil }
             let left = try plan.timelines.filter {
                 $0.isLeft(by: try member.log.entries(from: ArchiveEnd(of: $0).index))
             }

@@ -155,15 +155,11 @@ struct BackupOptions: Equatable, Sendable {
     /// Zero: what `keep` and the interval give.
     var retentionSeconds: Int64 = 0
     var recipients: [AgeRecipient] = []
-    /// The longest `keptSeconds` of the other members.
-    var leastKeptSeconds: Int64 = 0
 
     init() {}
 
     /// How long each point stays restorable.
-    var keptSeconds: Int64 {
-        max(leastKeptSeconds, retentionSeconds > 0 ? retentionSeconds : Int64(keep - 1) * intervalSeconds)
-    }
+    var keptSeconds: Int64 { retentionSeconds > 0 ? retentionSeconds : Int64(keep - 1) * intervalSeconds }
 
     /// See ``BackupName/recipients``.
     var recipientsHash: UInt32? {
@@ -179,8 +175,16 @@ struct BackupOptions: Equatable, Sendable {
         }
         let files = Set(try store.list(BackupName.prefix))
         try ArchiveOwnership.check(files, cluster: cluster, allowed: allowedCluster)
-        // All members are about to get these options, so their recorded ones do not count.
-        _ = try RecordedSettings(files, cluster: cluster, member: 0, members: [], self)
-            .recipients(inUse: nil, everyMember: everyMember)
+        try checkEncryption(of: files)
+    }
+
+    /// Throws if these options would add plain text to an encrypted archive.
+    ///
+    /// - Parameter files: the names in the archive.
+    func checkEncryption(of files: Set<String>) throws(ArchiveError) {
+        guard recipients.isEmpty, files.contains(where: { BackupName($0)?.recipients != nil }) else { return }
+        throw ArchiveError(
+            "the archive is encrypted, but backup.recipients is empty. Set it, or choose another backup.folder for "
+                + "backups without encryption")
     }
 }

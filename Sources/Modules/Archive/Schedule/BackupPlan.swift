@@ -19,8 +19,7 @@ struct BackupPlan: Sendable {
     /// Backups under the same cluster id that hold other data. Rotation leaves them alone.
     let foreignBackups: [BackupName]
     private let view: BackupView
-    /// With the recipients and the retention that the archive has recorded.
-    var options: BackupOptions
+    private let options: BackupOptions
     /// The ``SteadyClock`` at the scan.
     var steadyTime: Int64 = 0
 

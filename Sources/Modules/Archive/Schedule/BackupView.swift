@@ -82,9 +82,13 @@ struct BackupStatistics: Sendable {
     var areBasesFailing = false
     var areChangesFailing = false
     var areChangesUnlisted = false
+    /// Whether this member's archive gets no backups from it, or none at all, because the members' settings differ.
+    var areSettingsFailing = false
 
     /// Whether this member's last attempt has failed.
-    var isFailing: Bool { areBasesFailing || areChangesFailing || areChangesUnlisted }
+    var isStoreFailing: Bool { areBasesFailing || areChangesFailing || areChangesUnlisted }
+
+    var isFailing: Bool { isStoreFailing || areSettingsFailing }
 }
 
 // Derives what a member says about the archive from the report of its writer. Pure.

@@ -18,6 +18,7 @@ final class BaseBackups {
     private let proofs: BaseProofs
     private let retention: Retention
     private var scans = ScanSchedule()
+    private var differences = SettingsDifferences()
     /// Backups of other data that have been logged.
     private var mentioned = 0
     private var backoff: Backoff
@@ -51,8 +52,9 @@ final class BaseBackups {
                 attempt()
             }
         }
+        let reportAt = differences.report(context)
         context.publishStatus()
-        return min(scans.workAt, clock.now() + min(ScanSchedule.busyPause, .seconds(options.intervalSeconds)))
+        return min(scans.workAt, reportAt, clock.now() + min(ScanSchedule.busyPause, .seconds(options.intervalSeconds)))
     }
 
     private func claimScan() -> Bool {
@@ -94,7 +96,6 @@ final class BaseBackups {
         let plan = try survey()
         let now = clock.wallTime().wholeSeconds
         guard context.mayWrite else { return .distantFuture }
-        if context.progress.withLock({ $0.recipients == nil }) { return clock.now() + .seconds(1) }
         guard context.isWriter else {
             context.progress.withLock { $0.needsCapacity = false }
             return .distantFuture
@@ -111,7 +112,7 @@ final class BaseBackups {
         }
         if needsCapacity, !isAsked, let checked = try context.scanForWriting(on: workers) {
             // A newer backup frees the changes since the last one, unless the retention needs them.
-            isAsked = try !retention.makeRoom(for: 2 * databaseBytes, checked) && checked.options.retentionSeconds == 0
+            isAsked = try !retention.makeRoom(for: 2 * databaseBytes, checked) && options.retentionSeconds == 0
         }
         if left > 0, !isAsked { return dueAt }
         if left > 0, clock.now() < restedAt { return min(dueAt, restedAt) }
@@ -185,7 +186,7 @@ final class BaseBackups {
         _ = try retention.makeRoom(for: size, plan)
         let (name, bytes) = try workers.run { [context] job in
             try context.store.checkSpace(for: size)
-            return try Self.save(backend, for: plan.options.recipients, context, job) { meta in
+            return try Self.save(backend, for: context.options.recipients, context, job) { meta in
                 var name = plan.name(cluster: context.member.status.clusterID, at: time)
                 let times = try context.member.log.entries(from: meta.appliedIndex).times
                 let now = context.clock.now()

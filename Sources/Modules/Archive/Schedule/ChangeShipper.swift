@@ -1,6 +1,5 @@
 import Glibc
 import MoonraftBase
-import MoonraftCryptography
 import MoonraftDisk
 import MoonraftModuleKit
 import MoonraftRaftCore
@@ -28,8 +27,8 @@ final class ChangeShipper {
     private let runInBackground: (@escaping @Sendable () -> Void) -> Void
     private let workers: StoreWorkers
     private var duty: WriterDuty
-    /// Whether this member was the writer, and could write, at the last step.
-    private var wasReady: (isWriter: Bool, mayWrite: Bool) = (false, false)
+    /// What the other thread depends on, as of the last step.
+    private var wasReady: (isWriter: Bool, mayWrite: Bool, baseTime: Int64) = (false, false, 0)
     private var confirmation: UploadConfirmation
     private var backoff = Backoff(first: .milliseconds(500), max: .seconds(10))
     private var due = Instant.distantPast
@@ -70,9 +69,10 @@ final class ChangeShipper {
 
     /// Archives what is new, if that is due and this member is the writer. Returns the time of the next step.
     func step() -> Instant {
+        duty.vote()
         duty.nameWriter()
         let now = clock.now()
-        let ready = (isWriter: context.isWriter, mayWrite: context.mayWrite)
+        let ready = (isWriter: context.isWriter, mayWrite: context.mayWrite, baseTime: context.record?.report.baseTime ?? 0)
         if !ready.isWriter {
             resign()
             lacksEntries = false
@@ -117,6 +117,7 @@ final class ChangeShipper {
         if serving.level == .administration || serving == .evicted { return nil }
         if !serving.isReadable { return "it does not serve clients (\(serving.name))" }
         if member.status.hasCorruptAlarm { return "the alarm CORRUPT is active" }
+        if let refusal = context.refusal { return refusal }
         if end == nil { return "it has not begun to write the archive" }
         return context.progress.withLock { $0.needsBase } ? "they cannot be restored without a new base backup" : nil
     }
@@ -151,10 +152,10 @@ final class ChangeShipper {
     private func report(isLast: Bool = false) {
         if lacksEntries {
             duty.report(.lacksEntries, isLast: isLast)
-        } else if context.statistics.withLock({ $0.isFailing }) {
+        } else if context.statistics.withLock({ $0.isStoreFailing }) {
             duty.report(.failing, isLast: isLast)
-        } else if end != nil
-            || context.options.changeInterval == .zero && context.progress.withLock({ $0.recipients != nil })
+        } else if context.mayWrite,
+            end != nil || context.options.changeInterval == .zero && context.progress.withLock({ $0.isScanned })
         {
             duty.report(.working, isLast: isLast)
         }
@@ -170,7 +171,7 @@ final class ChangeShipper {
         guard let archived = end?.index, applied > archived else { return }
         let log = try member.log.entries(from: archived + 1)
         // One of these entries may have changed the recipients.
-        if context.isOutdated() { return }
+        if context.isOutdated() || context.refusal != nil { return }
         if log.previousIndex > archived { try passEntries(missingFrom: log) }
         if let end, !lacksEntries { try upload(log, after: end) }
     }
@@ -178,16 +179,15 @@ final class ChangeShipper {
     private func upload(_ log: AppliedLog, after end: ArchiveEnd) throws {
         let entries = log.entries.drop { $0.index <= end.index }
         guard let first = entries.first, let last = entries.last else { return }
-        let recipients = try context.recipients()
         let name = ChangesName(
             cluster: member.status.clusterID, time: log.newestSecond ?? clock.wallTime().wholeSeconds,
             revision: log.revision,
             timelineID: end.timelineID,
             writer: context.view().writer, indexes: first.index...last.index, checksum: ChangesName.checksum(of: last),
-            isEncrypted: !recipients.isEmpty)
+            isEncrypted: !context.options.recipients.isEmpty)
         let frames = ChangeFrame.encode(entries, cluster: member.status.clusterID, runningHash: log.runningHash)
         if small.reduce(frames.count, { $0 + $1.frames.count }) > Self.maxSmallBytes { try merge() }
-        let digest = try write([frames], as: name, for: recipients)
+        let digest = try write([frames], as: name)
         if frames.count <= Self.maxReadBackBytes { try confirmation.readBack(name, expecting: digest, on: workers) }
         confirmation.expect(name)
         self.end?.index = last.index
@@ -215,7 +215,7 @@ final class ChangeShipper {
         guard let end, end.index < index else { return }
         if end.hasChanges || context.progress.withLock({ $0.base?.timelineID == end.timelineID }) {
             // What this member has dropped, the others have dropped too.
-            lacksEntries = log.compactedIndex <= end.index && context.record?.awaitsOtherWriter(context.view()) == true
+            lacksEntries = log.compactedIndex <= end.index && context.record?.awaitsOtherWriter(context.viewOfCandidates) == true
             if lacksEntries { return }
             let text =
                 "the archive of backups has a gap: it lacks the entries \(end.index + 1) to \(index), which this member no "
@@ -229,11 +229,11 @@ final class ChangeShipper {
     /// Leaves room for a base backup. Without one, the changes could fill a volume for good.
     ///
     /// - Returns: the SHA-256 of the object.
-    private func write(_ parts: [[UInt8]], as name: ChangesName, for recipients: [AgeRecipient]) throws -> [UInt8] {
+    private func write(_ parts: [[UInt8]], as name: ChangesName) throws -> [UInt8] {
         let reserve = member.status.databaseBytesInUse
         return try workers.run { [context] job in
             try context.store.checkSpace(for: parts.reduce(reserve) { $0 + UInt64($1.count) })
-            return try context.store.write(name.text, for: recipients) { append in
+            return try context.store.write(name.text, for: context.options.recipients) { append in
                 for part in parts {
                     for start in stride(from: 0, to: part.count, by: Self.chunkBytes) {
                         try job.proceed()
@@ -252,9 +252,7 @@ final class ChangeShipper {
         // After a rollback, the object would cover the old timeline's own entries, and a restore would prefer it.
         if context.progress.withLock({ $0.hasReplaced(first.timelineID) }) { return }
         merged.indexes = first.indexes.lowerBound...merged.indexes.upperBound
-        let recipients = try context.recipients()
-        merged.isEncrypted = !recipients.isEmpty
-        let digest = try write(objects.map(\.frames), as: merged, for: recipients)
+        let digest = try write(objects.map(\.frames), as: merged)
         confirmation.expect(merged)
         // A bucket takes seconds for so many, and the next changes must not wait.
         runInBackground { [context, merged] in

@@ -89,9 +89,7 @@ final class Retention {
     ///
     /// - Returns: the deleted base backups.
     private func remove(_ bases: [BackupName], _ plan: BackupPlan) throws -> [BackupName] {
-        if context.isOutdated() || !context.isWriter || context.progress.withLock({ $0.recipients == nil }) {
-            return []
-        }
+        if context.isOutdated() || !context.isWriter || context.standing != .agreed { return [] }
         // The window in the status must not begin with a deleted backup.
         defer { if !bases.isEmpty { _ = try? context.scan(on: workers) } }
         let (removed, refusals) = try workers.run { [store = context.store] job in

@@ -2,7 +2,7 @@
 // `archive-writer` names the writer (`WriterRecord`). The leader sets it by compare-and-swap. It takes the reachable
 // followers in the order of their ids, and itself last. It names the next one if the writer
 //
-// - is not reachable, or has been removed;
+// - is not reachable, has been removed, or is excluded by its settings (`ArchiveVotes`);
 // - reports a failure, or that it lacks the next entries;
 // - has not reported new entries for `change-interval` and ten seconds, or anything for two intervals and ten minutes.
 //
@@ -65,7 +65,8 @@ struct WriterChoice {
         }
         // A copy keeps the disk busy, and a slow follower delays no client. So the leader comes last.
         let followers = view.voters.filter { $0 != view.member && view.reachable.contains($0) }.sorted()
-        let line = followers + [view.member]
+        let line = followers + view.voters.filter { $0 == view.member }
+        if line.isEmpty { return nil }
         guard let place = line.firstIndex(of: record.member) else {
             return record.naming(line[0], replacesFailed: false)
         }
@@ -97,7 +98,7 @@ struct WriterChoice {
     }
 }
 
-/// Keeps the ``WriterRecord`` up to date: the leader names the writer, and the writer reports. Confined to the thread `archive`.
+/// Keeps the records up to date: each member votes, the leader names the writer, and the writer reports. Confined to the thread `archive`.
 struct WriterDuty {
     /// Each report is an entry of the log.
     static let reportPause = Duration.seconds(2)
@@ -114,9 +115,16 @@ struct WriterDuty {
         self.swap = swap ?? { context.member.records.compareAndSwap($0, to: $1, waitingAtMost: .seconds(1)) }
     }
 
+    func vote() {
+        guard context.isFit, context.member.status.hasLeader,
+            let change = context.storedVotes.change(for: context.ownVote, members: context.view().members)
+        else { return }
+        swap(change.current, change.value)
+    }
+
     mutating func nameWriter() {
         change { [context] record, applied, duty in
-            duty.choice.next(after: record, context.view(), applied: applied, context.options, now: context.clock.now())
+            duty.choice.next(after: record, context.viewOfCandidates, applied: applied, context.options, now: context.clock.now())
         }
     }
 
@@ -133,7 +141,7 @@ struct WriterDuty {
     }
 
     private mutating func change(_ decide: (WriterRecord, _ applied: LogIndex, inout WriterDuty) -> WriterRecord?) {
-        guard context.isShared, context.mayWrite, context.member.status.hasLeader else { return }
+        guard context.isShared, context.isFit, context.member.status.hasLeader else { return }
         let stored = context.storedRecord
         let record = WriterRecord(stored, lineage: context.view().firstTimelineID)
         guard let next = decide(record, context.member.status.appliedIndex, &self) else {

@@ -80,7 +80,7 @@ struct ArchiveStatusTests {
     @Test(arguments: [true, false]) func anIdleMemberSeldomLists(isWriter: Bool) throws {
         let member = try ArchivingMember()
         if !isWriter {
-            member.join([1])
+            try member.join([1])
             var record = try member.record.naming(1, replacesFailed: false)
             record.state = .working
             record.report.index = 1_000

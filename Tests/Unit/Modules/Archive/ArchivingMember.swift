@@ -204,8 +204,19 @@ final class ArchivingMember {
     func setClock(ahead seconds: Int64) { surroundings.clockError.store(seconds, ordering: .relaxed) }
 
     /// Adds voters to this member's view. The first one leads, and the test acts for them.
-    func join(_ voters: [MemberID], reachable: Bool = true) {
+    ///
+    /// - Parameter votes: whether they state that they have this member's present settings.
+    func join(_ voters: [MemberID], reachable: Bool = true, votes: Bool = true) throws {
         surroundings.peers.withLock { $0 = (voters, reachable ? Set(voters) : []) }
+        for voter in voters where votes { try vote(voter, options) }
+    }
+
+    /// - Parameter options: nil if that member has no archive.
+    func vote(_ other: MemberID, _ options: BackupOptions?) throws {
+        let context = try running().context
+        let vote = options.map { ArchiveVotes.Vote(of: other, $0, folder: store.location) } ?? .init(abstaining: other)
+        let change = try #require(context.storedVotes.change(for: vote, members: context.view().members))
+        try apply(Command.record(replacing: change.current, with: change.value))
     }
 
     var record: WriterRecord {

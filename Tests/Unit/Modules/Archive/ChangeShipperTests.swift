@@ -144,7 +144,7 @@ struct ChangeShipperTests {
     @Test(arguments: [0, 1]) func theLastMemberWarnsOnlyAboutEntriesThatNoOtherHasArchived(unarchived: Int) throws {
         let member = try ArchivingMember { $0.store.outage = "unreachable" }
         try member.put("last")
-        member.join([1], reachable: false)
+        try member.join([1], reachable: false)
         var record = try member.record.naming(1, replacesFailed: false)
         record.report = ArchiveReport(index: try member.appliedIndex - UInt64(unarchived), isRestorable: true)
         try member.propose(record)

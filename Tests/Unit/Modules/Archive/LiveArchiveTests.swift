@@ -22,7 +22,7 @@ struct LiveArchiveTests {
 
     private func expire() throws {
         try member.backUp(times: 2)
-        try #require(Set(before.keys).intersection(member.store.objects.keys).allSatisfy { SettingsName($0) != nil })
+        try #require(Set(before.keys).isDisjoint(with: member.store.objects.keys))
     }
 
     /// Runs a command once for each of its calls. At that call, the archive changes from `before` to its present objects.

@@ -167,23 +167,13 @@ struct RetentionTests {
         #expect(Set(old).isDisjoint(with: member.store.bases), "they still expire")
     }
 
-    @Test func aLoweredRetentionAppliesWithTheNextBackupAndIsLogged() throws {
+    @Test func aLoweredRetentionAppliesWithTheNextBackup() throws {
         let member = try member(backups: 7, retentionHours: 72)
         member.options.retentionSeconds = 2 * 3_600
         try member.restart()
         try member.backUpIfDue()
         try member.backUp()
-        #expect(member.store.bases.count == 3 && member.warnings(with: "has shortened its retention").count == 1)
-    }
-
-    @Test func aLoweredRetentionIsLoggedAlsoIfTheStoreDoesNotRecordIt() throws {
-        let member = try member(backups: 7, retentionHours: 72)
-        member.options.retentionSeconds = 2 * 3_600
-        member.store.quirks.rejected = SettingsName.prefix
-        try member.restart()
-        try member.backUpIfDue()
-        try member.backUp()
-        #expect(member.store.bases.count == 3 && member.warnings(with: "has shortened its retention").count == 1)
+        #expect(member.store.bases.count == 3)
     }
 
     @Test func aWallClockThatRunsFastDeletesNothingEarly() throws {

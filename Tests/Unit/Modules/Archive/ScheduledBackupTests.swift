@@ -66,7 +66,7 @@ import Testing
                 observed.logEvents.all.count { $0.topic.kind == .custom } == 2 || thread.statistics.failures > 0
             }
 
-            let files = try directory.list("backups").filter { SettingsName($0) == nil }
+            let files = try directory.list("backups")
             let made = try #require(files.filter { !staying.contains($0) }.first.flatMap { BackupName($0) })
             #expect(Set(files) == Set(staying + [made.text]))
             #expect((made.revision, made.timelineID, made.writer) == (5, own, own) && made.index > 1)

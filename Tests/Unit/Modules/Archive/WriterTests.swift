@@ -51,6 +51,14 @@ struct WriterTests {
         #expect(leader.writer(at: 3) == 1, "the leader writes only while it must")
     }
 
+    @Test func aLeaderThatIsNoCandidateNamesOnlyOthers() {
+        var leader = Observer.withWriter()
+        leader.view.voters = [2]
+        #expect(leader.writer(at: 1) == 2)
+        leader.view.reachable = []
+        #expect(leader.writer(at: 2) == 2)
+    }
+
     @Test func aStoreThatFailsForAllChangesTheWriterEverMoreSeldom() {
         var leader = Observer.withWriter()
         let changes = (1...300).filter { second in
@@ -77,7 +85,7 @@ struct WriterTests {
 
     @Test func reportsComeToRestInAnIdleCluster() throws {
         let member = try ArchivingMember.withBase()
-        member.join([1])
+        try member.join([1])
         try member.nameWriter()
         for _ in 0..<3 { try member.archive("key") }
         for _ in 0..<3 { try member.ship() }
@@ -89,7 +97,7 @@ struct WriterTests {
     @Test func aDeposedWriterNeitherWritesNorDeletesAndMissesNothingWhenItReturns() throws {
         let member = try ArchivingMember.withBase()
         try member.backUp()
-        member.join([1])
+        try member.join([1])
         var record = try member.record.naming(1, replacesFailed: false)
         record.state = .working
         try member.propose(record)

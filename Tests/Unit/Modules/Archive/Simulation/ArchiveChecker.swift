@@ -44,6 +44,8 @@ struct ArchiveChecker {
         let timelines = try Timeline.all(in: archive)
         try require(timelines.count <= 1, "a second timeline has begun, although no write was rolled back")
         windows = timelines.flatMap(\.windows)
+        let encryptions = archive.bases.map { $0.recipients != nil } + archive.changes.map(\.isEncrypted)
+        try require(!encryptions.contains(identities.isEmpty), "a stray file has decided about the encryption")
     }
 
     /// The revisions of each window restore to exactly their states.

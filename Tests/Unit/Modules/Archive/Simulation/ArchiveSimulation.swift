@@ -26,6 +26,8 @@ final class ArchiveSimulation {
     private let store: FaultyStore
     private let usesBucket: Bool
     private var options = BackupOptions()
+    /// This member has a stray file at every second start, on average.
+    private var careless: MemberID?
     private var random: SeededGenerator
     private var checker: ArchiveChecker
     private var members: [MemberID: SimulatedArchiver] = [:]
@@ -47,6 +49,7 @@ final class ArchiveSimulation {
         options.keep = .random(in: 1...3, using: &random)
         options.retentionSeconds = Bool.random(using: &random) ? 100 : 0
         checker = ArchiveChecker(identities: identities, usesBucket: usesBucket, seed: random.next())
+        careless = pick(SimulatedWorld.voters)
     }
 
     func run(rounds: Int) throws {
@@ -150,12 +153,25 @@ final class ArchiveSimulation {
 
     private func startMembers() throws {
         for id in SimulatedWorld.voters where members[id] == nil {
-            note("m\(id) starts")
+            let isStray = id == careless && chance(oneIn: 2)
+            let options = isStray ? strayOptions() : options
+            note("m\(id) starts\(isStray ? " with a stray file" : "")")
             let archive: any ObjectStore = usesBucket ? try SimulatedBucket.store(for: store) : store
             members[id] = try SimulatedArchiver(id, options, store: archive, node: log.node, world: world) {
                 [unowned self] in _ = try? apply($0)
             }
         }
+    }
+
+    /// They would delete backups early, or write ones that the checker cannot read, or that anybody can.
+    private func strayOptions() -> BackupOptions {
+        var stray = options
+        switch Int.random(in: 0..<3, using: &random) {
+        case 0: (stray.keep, stray.retentionSeconds) = (1, 1)
+        case 1: stray.recipients = [AgeRecipient(of: AgeIdentity())]
+        default: stray.recipients = []
+        }
+        return stray
     }
 
     // MARK: Checks
@@ -181,6 +197,7 @@ final class ArchiveSimulation {
         store.setFault(nil)
         world.state.isolated = nil
         world.state.clockErrors = [:]
+        if let id = careless.take(), let member = members[id], member.options != options { stop(id, isClean: true) }
         try startMembers()
         try write()
         for _ in 0..<24 {

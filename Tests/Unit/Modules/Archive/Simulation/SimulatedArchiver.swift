@@ -74,6 +74,8 @@ final class SimulatedArchiver {
         bases = BaseBackups(context)
     }
 
+    var options: BackupOptions { context.options }
+
     var statistics: BackupStatistics { context.statistics.withLock { $0 } }
 
     func step(_ thread: Thread) {
