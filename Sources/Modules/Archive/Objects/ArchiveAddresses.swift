@@ -38,18 +38,48 @@ struct ArchiveAddresses: Sendable {
     }
 }
 
-/// Decides whether a cluster may write into an archive. Pure.
+/// Decides whether a cluster may write into an archive.
 ///
 /// A recovered cluster and a copy for a test look the same, so only an operator can tell them apart. The permission names
 /// the cluster that gets it. A later copy has another id, so it does not inherit the permission with the settings.
 enum ArchiveOwnership {
+    private static let claimPrefix = BackupName.prefix + "claim-"
+
+    /// The empty object with which a member holds an archive until that has a base backup.
+    static func claimName(cluster: UInt64, writer: UInt32) -> String {
+        "\(claimPrefix)\(cluster.hexadecimal)-\(writer.hexadecimal).txt"
+    }
+
+    /// Throws unless this member may begin the archive. Blocks.
+    ///
+    /// Each member lists after it has written its claim, so of two that begin at once, at least one sees the other and withdraws.
+    /// That needs no conditional write, which many stores lack.
+    static func claim(_ store: any ObjectStore, cluster: UInt64, writer: UInt32) throws {
+        func checkClaims() throws {
+            let files = try store.list(BackupName.prefix)
+            let claimants = files.filter { $0.hasPrefix(claimPrefix) }.compactMap { file in
+                UInt64(file.dropFirst(claimPrefix.count).prefix { $0 != "-" }, radix: 16)
+            }
+            try check(Set(files), claimants: claimants, cluster: cluster, allowed: nil)
+        }
+        let name = claimName(cluster: cluster, writer: writer)
+        do {
+            try checkClaims()
+            try store.write(name, for: []) { try $0([]) }
+            try checkClaims()
+        } catch {
+            try? store.remove(name)
+            throw error
+        }
+    }
+
     /// Throws if the archive has objects of other clusters, and no base backup of this one.
     ///
     /// - Parameter files: the names in the archive.
-    static func check(_ files: Set<String>, cluster: UInt64, allowed: UInt64?) throws(ArchiveError) {
+    static func check(_ files: Set<String>, claimants: [UInt64] = [], cluster: UInt64, allowed: UInt64?) throws(ArchiveError) {
         let owners = Set(files.compactMap { BackupName($0)?.cluster })
         if cluster == allowed || owners.contains(cluster) { return }
-        let others = owners.union(files.compactMap { ChangesName($0)?.cluster }).subtracting([cluster])
+        let others = owners.union(claimants).union(files.compactMap { ChangesName($0)?.cluster }).subtracting([cluster])
         if others.isEmpty { return }
         let ids = others.sorted().map(\.hexadecimal).joined(separator: " and ")
         throw ArchiveError(

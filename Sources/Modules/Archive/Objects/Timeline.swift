@@ -20,6 +20,7 @@
 // - `moonraft-CLUSTER-TIME-rREVISION-HISTORY-WRITER-iINDEX-sSTEADY-tSECOND.db`: a backup
 // - `changes-CLUSTER-TIME-rREVISION-HISTORY-WRITER-iFIRST-LAST-CHECK.zst`: committed entries of the log
 // - `sha256-BACKUP.txt`: the SHA-256 of an encrypted base backup, in the format of `sha256sum`
+// - `moonraft-claim-CLUSTER-WRITER.txt`: nothing; a member is about to write the first base backup
 // - `moonraft-address-CLUSTER-HASH.txt`: nothing; a member has used the archive from the peer URL with this hash
 
 import MoonraftBase

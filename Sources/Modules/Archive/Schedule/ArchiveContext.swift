@@ -26,6 +26,7 @@ final class ArchiveContext: Sendable {
         var hasOwnRecipients = false
         /// Whether the archive has the base backup that the writer has reported. Otherwise the report is about another place.
         var matchesReport = false
+        var claim = Claim.absent
         /// Base backups that are still listed, but count as missing.
         var damaged: Set<String> = []
         /// The archive has lost objects up to this entry, which this member had written.
@@ -50,6 +51,9 @@ final class ArchiveContext: Sendable {
                 ?? true
         }
     }
+
+    /// See ``ArchiveOwnership/claim(_:cluster:writer:)``.
+    enum Claim { case absent, pending, held }
 
     let options: BackupOptions
     let store: any ObjectStore
@@ -135,6 +139,7 @@ final class ArchiveContext: Sendable {
         try recordAddresses(names, on: workers)
         try options.checkEncryption(of: names)
         progress.withLock { $0.isScanned = true }
+        if plan.hasBase { releaseClaim(on: workers) }
         if lostThrough != nil {
             statistics.withLock { $0.failures += 1 }
             member.events.log(
@@ -267,7 +272,7 @@ final class ArchiveContext: Sendable {
             // The log must be read after the scan, or later objects would look like those of another timeline.
             var plan = try scan(on: workers)
             try member.snapshots.catchUp()
-            guard mayWrite, isWriter else { return nil }
+            guard mayWrite, isWriter, try plan.hasBase || claim(on: workers) else { return nil }
             let left = try plan.timelines.filter {
                 $0.isLeft(by: try member.log.entries(from: ArchiveEnd(of: $0).index))
             }
@@ -284,6 +289,30 @@ final class ArchiveContext: Sendable {
             }
             return plan
         }
+    }
+
+    /// Returns false while the other thread makes the claim.
+    private func claim(on workers: StoreWorkers) throws -> Bool {
+        let (cluster, writer) = (member.status.clusterID, view().writer)
+        if cluster == options.allowedCluster { return true }
+        var state = progress.withLock { progress in
+            let before = progress.claim
+            if before == .absent { progress.claim = .pending }
+            return before
+        }
+        guard state == .absent else { return state == .held }
+        defer { progress.withLock { $0.claim = state } }
+        try workers.run { [store] _ in try ArchiveOwnership.claim(store, cluster: cluster, writer: writer) }
+        state = .held
+        return true
+    }
+
+    /// A claim that stays behind does no harm beside the base backups of its cluster.
+    private func releaseClaim(on workers: StoreWorkers) {
+        guard progress.withLock({ $0.claim == .held }) else { return }
+        let name = ArchiveOwnership.claimName(cluster: member.status.clusterID, writer: view().writer)
+        try? workers.run { [store] _ in try store.remove(name) }
+        progress.withLock { $0.claim = .absent }
     }
 
     /// Removes the unfinished files of an earlier run of this member. Others may be writing theirs just now.

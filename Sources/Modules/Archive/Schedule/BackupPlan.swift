@@ -71,6 +71,9 @@ struct BackupPlan: Sendable {
     /// All timelines that have not ended, and whose objects this member may therefore delete.
     var timelines: [Timeline] { current.sorted().map { Timeline(id: $0, bases: names, changes: changes) } }
 
+    /// Whether the cluster has a base backup here, of whatever data.
+    var hasBase: Bool { !names.isEmpty || !foreignBackups.isEmpty }
+
     func lists(_ name: BackupName) -> Bool { names.contains(name) || foreignBackups.contains(name) }
 
     // MARK: When

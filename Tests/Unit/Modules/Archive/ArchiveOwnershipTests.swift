@@ -1,4 +1,6 @@
 import MoonraftBase
+import MoonraftThreads
+import Synchronization
 import Testing
 
 @testable import MoonraftArchive
@@ -51,6 +53,31 @@ struct ArchiveOwnershipTests {
         member.options.allowedCluster = recovered
         try becomeCluster("third")
         #expect(try !writes())
+    }
+
+    @Test func anEmptyArchiveBelongsToTheClusterThatHasClaimedIt() throws {
+        store.objects = [:]
+        try ArchiveOwnership.claim(store, cluster: 7, writer: 1)
+        #expect(try !writes() && member.failures.last?.contains("belongs to cluster 7") == true)
+        store.objects = [:]
+        #expect(try writes() && !store.objects.keys.contains { $0.contains("claim") })
+    }
+
+    /// The second cluster makes its claim before one of the first one's three calls.
+    @Test(arguments: 0..<3) func ofTwoClustersThatBeginAtOnceOnlyOneGoesOn(moment: Int) throws {
+        let shared = FaultyStore(seed: 1)
+        let calls = Atomic(0)
+        let winners = Mutex<[UInt64]>([])
+        let begin: @Sendable (UInt64) -> Void = { cluster in
+            guard (try? ArchiveOwnership.claim(shared, cluster: cluster, writer: 1)) != nil else { return }
+            winners.withLock { $0.append(cluster) }
+        }
+        shared.beforeCall.set { _ in if calls.add(1, ordering: .relaxed).oldValue == moment { begin(2) } }
+        defer { shared.beforeCall.set { _ in } }
+        begin(1)
+        let winner: UInt64 = moment < 2 ? 2 : 1
+        #expect(winners.withLock { $0 } == [winner])
+        #expect(Array(shared.snapshot().objects.keys) == [ArchiveOwnership.claimName(cluster: winner, writer: 1)])
     }
 
     /// Only the copy had written after that second, so the restore once took its data without a word.

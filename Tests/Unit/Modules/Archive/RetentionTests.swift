@@ -232,8 +232,9 @@ struct RetentionTests {
         }
         member.store.quirks.locked = ChangesName.prefix
         try member.backUp(times: 3)
+        // The others are those of the claim and of a base backup.
         #expect(
-            try member.store.callCounts.removals == 1 + Retention.maxRefusedChanges && member.statistics.failures == 0)
+            try member.store.callCounts.removals == 2 + Retention.maxRefusedChanges && member.statistics.failures == 0)
     }
 
     @Test func aBackupThatOneListLeavesOutKeepsItsChanges() throws {
