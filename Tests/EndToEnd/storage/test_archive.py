@@ -468,6 +468,23 @@ def test_a_large_base_backup_goes_to_a_bucket_in_parts_with_credentials_that_rot
     assert "new" in signers and len(bucket.names("large/")) <= 4
 
 
+def test_apply_rejects_a_new_bucket_that_takes_no_object_but_not_a_change_for_the_present_one(start, bucket, tmp_path):
+    server = start(tmp_path / "archive", env=bucket.variables)
+
+    def apply(text=""):
+        (tmp_path / "applied.toml").write_text("backup.folder = 's3://backups/applied'\n" + text)
+        return run([moonctl_binary(), *server.ctl_flags, "config", "apply", tmp_path / "applied.toml"], check=False)
+
+    def reject_uploads(method, _):
+        return 403 if method == "PUT" else None
+    bucket.fault = reject_uploads
+    assert "rejects the settings: PUT of s3://backups/applied/" in apply().stderr
+    bucket.fault = lambda *_: None
+    assert apply().returncode == 0 and not bucket.names("applied/moonraft-trial")
+    bucket.fault = reject_uploads
+    assert "Version 2" in apply("backup.keep = 30").stdout
+
+
 def test_a_web_identity_token_gets_the_credentials(start, bucket, tmp_path):
     (tmp_path / "token").write_text("a.token.of.kubernetes\n")
     server = start("s3://backups/web", env={

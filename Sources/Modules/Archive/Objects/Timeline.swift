@@ -21,6 +21,7 @@
 // - `changes-CLUSTER-TIME-rREVISION-HISTORY-WRITER-iFIRST-LAST-CHECK.zst`: committed entries of the log
 // - `sha256-BACKUP.txt`: the SHA-256 of an encrypted base backup, in the format of `sha256sum`
 // - `moonraft-claim-CLUSTER-WRITER.txt`: nothing; a member is about to write the first base backup
+// - `moonraft-trial-NUMBER.txt`: nothing; `moonctl config apply` writes and deletes it in a new place
 // - `moonraft-address-CLUSTER-HASH.txt`: nothing; a member has used the archive from the peer URL with this hash
 
 import MoonraftBase

@@ -2,10 +2,8 @@
 // a thread of its own, so the changes go on during a long copy. WriterChoice.swift says which member writes.
 
 import CMoonraftSupport
-import Glibc
 import MoonraftBase
 import MoonraftCryptography
-import MoonraftDisk
 import MoonraftModuleKit
 import MoonraftRaftCore
 import MoonraftThreads
@@ -167,15 +165,20 @@ struct BackupOptions: Equatable, Sendable {
         return keys.isEmpty ? nil : moonraft_crc32c(0, keys, keys.count)
     }
 
-    /// Throws if a cluster could not begin to use the store with these options. It writes no object, and blocks.
-    func tryOut(_ store: any ObjectStore, cluster: UInt64) throws {
+    /// Throws if a cluster could not begin to use the store with these options. It blocks.
+    ///
+    /// - Parameter isNew: the store must also take an object. The present one may be full, which is a reason for other options.
+    func tryOut(_ store: any ObjectStore, isNew: Bool, cluster: UInt64) throws {
         try store.create()
-        if store is DirectoryStore, access(store.location, W_OK) != 0 {
-            throw DiskError(.open, path: store.location, .system(errno))
-        }
         let files = Set(try store.list(BackupName.prefix))
         try ArchiveOwnership.check(files, cluster: cluster, allowed: allowedCluster)
         try checkEncryption(of: files)
+        guard isNew else { return }
+        // All members try at once.
+        let name = "\(BackupName.prefix)trial-\(UInt64.random(in: 0 ... .max).hexadecimal).txt"
+        try store.write(name, for: []) { try $0([]) }
+        // A bucket may lock its objects.
+        try? store.remove(name)
     }
 
     /// Throws if these options would add plain text to an encrypted archive.
