@@ -338,13 +338,22 @@ final class ArchiveContext: Sendable {
         do { try work() } catch { member.events.log(.note(.warning, "\(consequence): \(error)")) }
     }
 
-    /// For a stop whose last step has failed. That is harmless if all entries can be restored already.
-    func warnOfUnarchivedChanges(because reason: String) {
+    /// Whether this member knows that a restore would find every change that it has applied. It blocks for a moment.
+    var hasArchivedAllChanges: Bool {
+        let record = record.flatMap { $0.report.isRestorable ? $0 : nil }
+        let own = progress.withLock { max($0.needsBase ? 0 : $0.run?.index ?? 0, $0.listing.window?.lastIndex ?? 0) }
+        let archived = max(own, record?.report.index ?? 0)
         let applied = member.status.appliedIndex
-        let isArchived =
-            progress.withLock { !$0.needsBase && $0.run?.index ?? 0 >= applied }
-            || record.map { $0.report.isRestorable && !$0.lacksEntries(upTo: applied) } == true
-        if isArchived || isOutdated() || options.changeInterval == .zero { return }
+        if archived >= applied || record?.lacksEntries(upTo: applied) == false { return true }
+        // A stop must not wait for a replica that hangs.
+        let log = try? StoreWorkers(timeout: .seconds(1)).run { [member] _ in try member.log.entries(from: archived + 1) }
+        guard let log, archived > 0, log.previousIndex <= archived else { return false }
+        return log.entries.allSatisfy { $0.index <= archived || $0.isHousekeeping }
+    }
+
+    /// For a stop whose last step has failed.
+    func warnOfUnarchivedChanges(because reason: String) {
+        if isOutdated() || options.changeInterval == .zero || hasArchivedAllChanges { return }
         member.events.log(.note(.warning, "this member stops, and the last changes may not be archived: \(reason)"))
     }
 
@@ -353,5 +362,17 @@ final class ArchiveContext: Sendable {
         statistics.withLock { $0.failures += 1 }
         member.events.log(.backupFailed(directory: store.location, reason: "\(error)"))
         member.events.mark(kind: "backup", text: "\(Self.failurePrefix)\(error)")
+    }
+}
+
+extension Entry {
+    /// Whether nobody would miss it after a restore. Members add such entries when others stop, and a leader or a writer changes.
+    fileprivate var isHousekeeping: Bool {
+        if kind != .normal || data.isEmpty { return true }
+        switch Command.kind(of: data) {
+        case .leaseCheckpoint, .memberUpdate, .clusterVersion, .beginLineage: return true
+        case .record: return Command.origin(of: data) == .core
+        default: return false
+        }
     }
 }

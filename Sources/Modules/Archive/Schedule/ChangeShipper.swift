@@ -93,6 +93,8 @@ final class ChangeShipper {
         if context.options.changeInterval == .zero { return }
         if let writer = context.record?.member, writer != context.view().member {
             if writer != 0, !context.view().reachable.contains(writer), member.status.serving != .evicted {
+                // A writer that stops without a quorum cannot report its last upload.
+                if !context.hasArchivedAllChanges { _ = try? context.scan(on: workers) }
                 context.warnOfUnarchivedChanges(because: "their writer cannot be reached")
             }
             return

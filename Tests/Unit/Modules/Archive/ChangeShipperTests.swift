@@ -143,11 +143,23 @@ struct ChangeShipperTests {
 
     @Test(arguments: [0, 1]) func theLastMemberWarnsOnlyAboutEntriesThatNoOtherHasArchived(unarchived: Int) throws {
         let member = try ArchivingMember { $0.store.outage = "unreachable" }
-        try member.put("last")
         try member.join([1], reachable: false)
+        try member.put("last")
         var record = try member.record.naming(1, replacesFailed: false)
         record.report = ArchiveReport(index: try member.appliedIndex - UInt64(unarchived), isRestorable: true)
         try member.propose(record)
+        member.stop()
+        #expect(member.warnings(with: stopWarning).count == unarchived)
+    }
+
+    /// The writer's last upload is in no report, and entries without a change of data follow it.
+    @Test(arguments: [0, 1]) func theLastMemberLooksIntoTheArchiveBeforeItWarns(unarchived: Int) throws {
+        let member = try ArchivingMember.withBase()
+        try member.archive("uploaded")
+        for _ in 0..<unarchived { try member.put("last") }
+        try member.restart()
+        try member.join([1], reachable: false)
+        try member.nameWriter(1)
         member.stop()
         #expect(member.warnings(with: stopWarning).count == unarchived)
     }
