@@ -17,7 +17,8 @@ import NIOPosix
 /// Finds out whether a member without data bootstraps its cluster or joins it.
 struct JoinWait {
     private enum Decision {
-        case bootstrap
+        /// With the data directory as it is. If that is empty, the member bootstraps the cluster.
+        case start
         case join(FormedPlace)
         case wait(reason: String)
     }
@@ -63,9 +64,10 @@ struct JoinWait {
         let urls = options.initialMembers.filter { $0.name != options.name }.flatMap(\.peerURLs)
         var reported: (reason: String, at: Instant)?
         repeat {
-            let responses = requester.ask(urls, as: identity)
-            switch decide(try SignalWaiter.exitingOnStop(logger, { try responses.wait() })) {
-            case .bootstrap: return (loaded, nil)
+            let pending = requester.ask(urls, as: identity)
+            let responses = try SignalWaiter.exitingOnStop(logger, { try pending.wait() })
+            switch decideByRestoredData() ?? decide(responses) {
+            case .start: return (loaded, nil)
             case .join(let place):
                 logger.info("joining the cluster, which has added this member")
                 return (loaded, place)
@@ -78,6 +80,20 @@ struct JoinWait {
             }
         } while !signals.isAskedToStop(within: Self.pause)
         return nil
+    }
+
+    /// Nil unless data has appeared during the wait.
+    private func decideByRestoredData() -> Decision? {
+        let root = loaded.configuration.member.dataDirectory
+        guard DataDirectory.hasData(root, disk: PosixDisk()) else { return nil }
+        do {
+            // This fails until the restore is complete.
+            try DataDirectory(root: root, disk: PosixDisk()).close()
+        } catch {
+            return .wait(reason: "the data directory has got data, but cannot be opened yet: \(error)")
+        }
+        logger.info("the data directory has got data, so this member starts with it")
+        return .start
     }
 
     /// An initial member has a name from the beginning, and an added one has none. Both get client URLs when they first run.
@@ -108,7 +124,7 @@ struct JoinWait {
                 reason: "cluster \(cluster.id.hexadecimal) has not added this member. Run `moonctl member replace OLD "
                     + "\(arguments) --yes`, or `moonctl member add \(arguments) --promote`")
         }
-        if mayBootstrap { return .bootstrap }
+        if mayBootstrap { return .start }
         return .wait(
             reason:
                 "the cluster exists, but no member responds (\(failures.joined(separator: "; "))). If all have lost "

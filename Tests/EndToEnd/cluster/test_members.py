@@ -14,8 +14,8 @@ import pytest
 
 from cluster import Cluster
 from clusters import ELECTION_SECONDS, FLAGS, accepts, ctl, hand_over, http_status, leader_and_followers, settled
-from harness import (ETCDCTL_34, ETCDCTL_35, IS_ETCD, Client, Command, Server, eventually, failure, free_port, moonctl_binary, run,
-                     start_all)
+from harness import (ETCDCTL_34, ETCDCTL_35, IS_ETCD, SERVER_BINARY, Client, Command, Server, eventually, failure, free_port,
+                     moonctl_binary, run, start_all)
 from wire import M
 
 pytestmark = [pytest.mark.timeout(120), pytest.mark.usefixtures("whole")]
@@ -439,6 +439,30 @@ def test_a_member_of_a_shared_file_that_lost_its_disk_waits_until_it_is_replaced
     emptied.spawn()
     eventually(lambda: "moonctl member replace %s n3" % old in emptied.log_text())
     replace_member(others, old, emptied)
+
+
+@pytest.mark.moonraft
+def test_a_waiting_member_starts_with_a_backup_that_is_restored_into_its_directory(from_one_file, tmp_path):
+    other, _, emptied = from_one_file
+    with other.client() as client:
+        client.put(b"saved", b"1")
+    run([moonctl_binary(), "--endpoints", other.address, "snapshot", "save", tmp_path / "saved.db"])
+    eventually(lambda: members_known_to(other) == as_voters(from_one_file))
+    data = {member: next(tmp_path.rglob(member.name + ".moonraft")) for member in from_one_file}
+    emptied.kill()
+    shutil.rmtree(data[emptied])
+    emptied.spawn()
+    eventually(lambda: "waiting to join" in emptied.log_text())
+    for member in from_one_file[:2]:
+        member.kill()
+        shutil.rmtree(data[member])
+    for member in from_one_file:
+        run([SERVER_BINARY, "snapshot", "restore", tmp_path / "saved.db", *member.flags, "--data-dir", data[member],
+             "--initial-cluster-token", "restored"])
+    eventually(lambda: "this member starts with it" in emptied.log_text())
+    start_all(from_one_file[:2])
+    with emptied.wait_ready().client() as client:
+        assert client.get(b"saved").value == b"1"
 
 
 # ------------------------------------------------------------------------------------------------- leadership
