@@ -9,7 +9,7 @@ package enum HashFunction: Int32, Sendable {
     /// Only for the checksum header of S3. Check ``isAvailable`` first.
     case md5
 
-    /// In FIPS mode, OpenSSL has no MD5.
+    /// OpenSSL can be built without MD5.
     package var isAvailable: Bool {
         guard let state = moonraft_running_hash_create(rawValue) else { return false }
         moonraft_running_hash_free(state)

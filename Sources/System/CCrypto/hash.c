@@ -27,6 +27,8 @@ static void free_context(void *context) { EVP_MD_CTX_free(context); }
 static void fetch(void) {
     has_thread_context = pthread_key_create(&thread_context, free_context) == 0;
     for (int i = 0; i < MOONRAFT_HASH_COUNT; i++) functions[i] = EVP_MD_fetch(NULL, names[i], NULL);
+    // FIPS mode has no MD5. S3 needs it as a checksum, which protects nothing, so it may come from a context without that mode.
+    if (!functions[MOONRAFT_MD5]) functions[MOONRAFT_MD5] = EVP_MD_fetch(OSSL_LIB_CTX_new(), "MD5", "-fips");
     hmac = EVP_MAC_fetch(NULL, "HMAC", NULL);
     ERR_clear_error();
 }

@@ -7,6 +7,19 @@ import Testing
 @Suite struct HashTests {
     private func hex(_ digest: Digest) -> String { digest.bytes.map { String(format: "%02x", $0) }.joined() }
 
+    /// A process reads OpenSSL's configuration only once.
+    @Test func theChecksumOfS3ExistsInFIPSMode() async {
+        await #expect(processExitsWith: .success) {
+            let file = FileManager.default.temporaryDirectory.appendingPathComponent("openssl-\(getpid()).cnf")
+            let text = "openssl_conf = init\n[init]\nalg_section = rules\n[rules]\ndefault_properties = fips=yes\n"
+            try text.write(to: file, atomically: false, encoding: .utf8)
+            defer { try? FileManager.default.removeItem(at: file) }
+            setenv("OPENSSL_CONF", file.path, 1)
+            precondition(!HashFunction.sha256.isAvailable, "without a FIPS provider, this mode has no algorithm")
+            precondition(HashFunction.md5.hash(Array("abc".utf8)).bytes.starts(with: [0x90, 0x01, 0x50, 0x98]))
+        }
+    }
+
     private static let digestsOfABC: [(HashFunction, String)] = [
         (.sha1, "a9993e364706816aba3e25717850c26c9cd0d89d"),
         (.sha256, "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"),
