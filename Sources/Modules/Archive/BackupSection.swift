@@ -197,7 +197,8 @@ extension BackupSection: DurabilitySection {
     func tryOut(_ new: NodeConfiguration, after old: NodeConfiguration, clusterID: UInt64, mayWrite: Bool) throws {
         // An archive that is down must not keep an operator from raising the quota.
         guard let archive = try new.openArchive(), mayWrite, new.backup != old.backup else { return }
-        try archive.options.tryOut(archive.store, isNew: ArchiveLocation(new) != ArchiveLocation(old), cluster: clusterID)
+        try archive.options.tryOut(
+            archive.store, isNew: ArchiveLocation(new) != ArchiveLocation(old), cluster: clusterID)
     }
 
     func protect(_ restored: inout NodeConfiguration, former: NodeConfiguration) -> String? {

@@ -76,7 +76,9 @@ enum ArchiveOwnership {
     /// Throws if the archive has objects of other clusters, and no base backup of this one.
     ///
     /// - Parameter files: the names in the archive.
-    static func check(_ files: Set<String>, claimants: [UInt64] = [], cluster: UInt64, allowed: UInt64?) throws(ArchiveError) {
+    static func check(_ files: Set<String>, claimants: [UInt64] = [], cluster: UInt64, allowed: UInt64?)
+        throws(ArchiveError)
+    {
         let owners = Set(files.compactMap { BackupName($0)?.cluster })
         if cluster == allowed || owners.contains(cluster) { return }
         let others = owners.union(claimants).union(files.compactMap { ChangesName($0)?.cluster }).subtracting([cluster])

@@ -183,7 +183,9 @@ final class ArchiveContext: Sendable {
 
     // MARK: Settings
 
-    var ownVote: ArchiveVotes.Vote { .init(of: view().member, options, folder: PathResolver.normalized(store.location)) }
+    var ownVote: ArchiveVotes.Vote {
+        .init(of: view().member, options, folder: PathResolver.normalized(store.location))
+    }
 
     var storedVotes: ArchiveVotes { ArchiveVotes(member.records[ArchiveVotes.name]) }
 
@@ -346,7 +348,8 @@ final class ArchiveContext: Sendable {
         let applied = member.status.appliedIndex
         if archived >= applied || record?.lacksEntries(upTo: applied) == false { return true }
         // A stop must not wait for a replica that hangs.
-        let log = try? StoreWorkers(timeout: .seconds(1)).run { [member] _ in try member.log.entries(from: archived + 1) }
+        let log = try? StoreWorkers(timeout: .seconds(1)).run { [member] _ in try member.log.entries(from: archived + 1)
+        }
         guard let log, archived > 0, log.previousIndex <= archived else { return false }
         return log.entries.allSatisfy { $0.index <= archived || $0.isHousekeeping }
     }

@@ -72,7 +72,9 @@ final class ChangeShipper {
         duty.vote()
         duty.nameWriter()
         let now = clock.now()
-        let ready = (isWriter: context.isWriter, mayWrite: context.mayWrite, baseTime: context.record?.report.baseTime ?? 0)
+        let ready = (
+            isWriter: context.isWriter, mayWrite: context.mayWrite, baseTime: context.record?.report.baseTime ?? 0
+        )
         if !ready.isWriter {
             resign()
             lacksEntries = false
@@ -217,7 +219,8 @@ final class ChangeShipper {
         guard let end, end.index < index else { return }
         if end.hasChanges || context.progress.withLock({ $0.base?.timelineID == end.timelineID }) {
             // What this member has dropped, the others have dropped too.
-            lacksEntries = log.compactedIndex <= end.index && context.record?.awaitsOtherWriter(context.viewOfCandidates) == true
+            lacksEntries =
+                log.compactedIndex <= end.index && context.record?.awaitsOtherWriter(context.viewOfCandidates) == true
             if lacksEntries { return }
             let text =
                 "the archive of backups has a gap: it lacks the entries \(end.index + 1) to \(index), which this member no "

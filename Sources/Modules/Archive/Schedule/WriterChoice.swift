@@ -124,7 +124,8 @@ struct WriterDuty {
 
     mutating func nameWriter() {
         change { [context] record, applied, duty in
-            duty.choice.next(after: record, context.viewOfCandidates, applied: applied, context.options, now: context.clock.now())
+            duty.choice.next(
+                after: record, context.viewOfCandidates, applied: applied, context.options, now: context.clock.now())
         }
     }
 
