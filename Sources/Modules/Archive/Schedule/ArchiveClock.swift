@@ -10,7 +10,7 @@ struct ArchiveClock: Sendable {
     let wallTime: @Sendable () -> Duration
 }
 
-// No wall clock decides the age of a base backup. For one from before the member's start, the log's steady time counts
+// No wall clock makes a base backup older. For one from before the member's start, the log's steady time counts
 // if it says more than the member's monotonic clock. Time that neither has measured, such as a downtime of all members,
 // does not count, so backups then stay longer.
 

@@ -127,7 +127,22 @@ struct BackupPlan: Sendable {
     /// A backup is needed until the next one is old enough too.
     private func unneeded(forLast seconds: Double, before newest: BackupName) -> [BackupName] {
         let all = older(than: newest) + [newest]
-        return Array(all.prefix { Double(steadyTime - $0.steadyTime) >= seconds * 1000 }.dropLast())
+        let oldEnough = Self.latestSteadyTimes(of: all).prefix { Double(steadyTime - $0) >= seconds * 1000 }
+        return Array(all.prefix(oldEnough.count).dropLast())
+    }
+
+    /// Two members that miss each other's backups in their lists count the steady time apart, so it can jump ahead between two
+    /// backups. It therefore counts only as far as the wall clock confirms it, unless that has been set back.
+    private static func latestSteadyTimes(of bases: [BackupName]) -> [Int64] {
+        // A name has whole seconds, and gets its two times one after the other.
+        let imprecision: Int64 = 2
+        var times = bases.map(\.steadyTime)
+        for index in bases.indices.dropLast().reversed() {
+            let seconds = bases[index + 1].time - bases[index].time
+            if seconds < -clockTolerance { continue }
+            times[index] = max(times[index], times[index + 1] - 1000 * (max(0, seconds) + imprecision))
+        }
+        return times
     }
 
     /// The changes that no restore needs without these backups.

@@ -63,6 +63,14 @@ struct BackupPlanTests {
         #expect(plan([name(0), name(1)]).surplus(after: name(0)).isEmpty)
     }
 
+    @Test(arguments: [false, true]) func aJumpOfTheSteadyTimeExpiresNoBackup(hasTimePassed: Bool) {
+        var names = [name(3 * hour), name(2 * hour), name(1), name(0)]
+        if !hasTimePassed { for index in 0...1 { names[index].time = now - 60 } }
+        var plan = self.plan(names, keep: 2)
+        plan.steadyTime = names[3].steadyTime
+        #expect(plan.expired(before: names[3]) == (hasTimePassed ? [names[0]] : []))
+    }
+
     @Test func backupsOfAClusterThatLostItsDataStay() {
         // All data directories are new, so none of these files was written from one of them.
         let old = (1...5).map { name($0 * hour, timelineID: 0xEE, writer: 0xEE) }
