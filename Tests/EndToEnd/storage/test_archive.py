@@ -319,6 +319,8 @@ def test_a_forced_member_begins_a_history_that_can_be_restored(tmp_path):
         cluster.start()
         survivor = cluster.wait_leader()
         await_revision(survivor.client.put(b"before", b"1").header.revision, directory)
+        # The archive takes a forced member for a copy unless it knows its address.
+        eventually(lambda: len(list(directory.glob("moonraft-address-*.txt"))) == 3, 30)
         for member in cluster.list():
             member.kill()
         survivor.flags = ["--force-new-cluster"]
