@@ -362,7 +362,7 @@ def test_a_provider_that_is_down_does_not_make_a_credential_invalid(binary, tmp_
 
         assert codes("unknown") == ["UNAUTHENTICATED", "INVALID_ARGUMENT"]
         other.respond = lambda call: (503, b"")
-        assert codes("token-of-ann") == ["UNAVAILABLE", "UNAVAILABLE"]
+        assert codes("token-of-ann") == ["UNAVAILABLE", "INVALID_ARGUMENT"]
         with member.client(metadata=ANN).watch() as stream:
             stream.create(b"/shop/a")
             assert stream.ended() == ("UNAVAILABLE", "moonraft: the system that checks credentials does not respond; try again")

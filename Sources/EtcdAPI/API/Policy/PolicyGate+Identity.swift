@@ -230,13 +230,12 @@ extension PolicyGate: PluginAuthenticator {
             if let awaited = providerCalls.takeAwaited() {
                 return whenFinished(awaited) { checkAgain(canWaitForKeys: canWaitForKeys) }
             }
-            if case .unavailable(let reason) = outcome {
-                trail?.describe(nil, [("reason", .string(reason))])
-                return done(.failure(.credentialUnchecked))
-            }
             guard case .identity(let identity) = outcome, let login = identity.login else {
-                if case .deny(let reason) = outcome { trail?.describe(nil, [("reason", .string(reason))]) }
-                // Return the same error for an unknown user and a wrong password.
+                switch outcome {
+                case .deny(let reason), .unavailable(let reason): trail?.describe(nil, [("reason", .string(reason))])
+                default: break
+                }
+                // Return the same error for an unknown user and a wrong password. An outage must not show which users are local.
                 return done(.failure(.authenticationFailed))
             }
             if identity.user != user { trail?.describe(nil, [("identity", .string(identity.user))]) }
