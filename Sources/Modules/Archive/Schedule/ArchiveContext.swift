@@ -176,7 +176,7 @@ final class ArchiveContext: Sendable {
     private func recordAddresses(_ names: Set<String>, on workers: StoreWorkers) throws {
         let missing = try view().addresses.unrecorded(
             in: names, cluster: member.status.clusterID, allowed: options.allowedCluster)
-        for name in missing where mayWrite {
+        for name in missing where isFit {
             _ = try? workers.run { [store] _ in try store.write(name, for: []) { try $0([]) } }
         }
     }
