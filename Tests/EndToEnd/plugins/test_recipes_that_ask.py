@@ -73,5 +73,7 @@ def test_groups_from_a_userinfo_endpoint(binary, tmp_path):
             assert rejection(client, provider.token(info)) == DENIED, info
         for number, bad in enumerate([
                 provider.token({**shop, "sub": "bob"}), provider.token({"groups": ["shop"]}), provider.token({"groups": ["shop"]}, sub=None),
-                provider.token(shop, 401), provider.token(b"", 204), provider.token(b"<html>"), provider.token(shop, 503)]):
+                provider.token(shop, 401), provider.token(b"", 204)]):
             assert rejection(client, bad) == BAD_TOKEN, number
+        for unanswered in [provider.token(b"<html>"), provider.token(shop, 503)]:
+            assert rejection(client, unanswered)[0] == "UNAVAILABLE"
