@@ -105,8 +105,24 @@ extension Replica {
         announce { [summary = view.announcedLineage] in $0.lineage = summary }
     }
 
+    /// After a majority has lost entries, a new leader puts others in their place, and its Hello shows no conflict until it has
+    /// committed them. Raft compares only the message with the log. It would miss a compacted entry, and acknowledge a later one
+    /// that has the same index and term because that term has had two leaders.
+    func checkAgreesWithPast(_ message: Message) throws(StepError) {
+        guard case .append(let request) = message.body, message.term >= raft.term else { return }
+        if let known = participation.contradiction, known.leader == message.from, known.term == message.term {
+            throw .conflictBelowCommit(index: known.index, commit: raft.commitIndex)
+        }
+        guard request.previousIndex < raft.log.snapshotIndex, let own = machine.lineageSummary else { return }
+        let claimed = [(request.previousIndex, request.previousTerm)] + request.entries.map { ($0.index, $0.term) }
+        if let (index, _) = claimed.first(where: { $0.0 <= own.appliedIndex && own.contradicts($0) }) {
+            throw .conflictBelowCommit(index: index, commit: raft.commitIndex)
+        }
+    }
+
     /// Handles a message that Raft has rejected.
-    func stepFailed(_ error: StepError, from peer: MemberID) {
+    func stepFailed(_ error: StepError, for message: Message) {
+        let peer = message.from
         switch error {
         case .secondLeader(let term, let known, let claims):
             effects.fatal = view.secondLeader(known, claims, term: term)
@@ -118,6 +134,7 @@ extension Replica {
                 effects.handshakes += participation.leave(reason)
             }
         case .conflictBelowCommit(let index, let commit):
+            participation.contradiction = (peer, message.term, index)
             // The Hello messages show the conflict as soon as the leader has committed anything.
             announceLineage()
             effects.warnings.append(view.otherEntry(ofLeader: peer, at: index, commit: commit))

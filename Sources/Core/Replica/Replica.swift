@@ -208,12 +208,13 @@ package final class Replica {
         let term = raft.term
         let target = raft.transferTarget
         do throws(StepError) {
+            try checkAgreesWithPast(message)
             try raft.step(message)
             if raft.term != term { leadership.termRaised(by: message.from, handingOverTo: target) }
             applyEarly()
         } catch {
             statistics.rejectedMessages &+= 1
-            stepFailed(error, from: message.from)
+            stepFailed(error, for: message)
         }
     }
 

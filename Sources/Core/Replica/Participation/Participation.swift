@@ -31,6 +31,8 @@ struct Participation {
     /// Nil once this member takes part.
     private var wait: BootstrapWait?
     private(set) var divergedPeers = DivergedPeers()
+    /// The last leader that has sent another entry than this member has committed at that index.
+    var contradiction: (leader: MemberID, term: Term, index: LogIndex)?
     var fullService = FullService()
     /// Whether this process has begun with an empty log.
     private let beganEmpty: Bool

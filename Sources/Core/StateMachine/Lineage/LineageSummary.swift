@@ -32,7 +32,7 @@ package struct LineageSummary: Equatable, Sendable {
     }
 
     /// Whether a committed entry cannot be in this copy's log, because terms never decrease along a log.
-    private func contradicts(_ entry: (index: UInt64, term: UInt64)) -> Bool {
+    package func contradicts(_ entry: (index: UInt64, term: UInt64)) -> Bool {
         knowsEntry { own in
             (own.index <= entry.index && own.term > entry.term) || (own.index >= entry.index && own.term < entry.term)
         }

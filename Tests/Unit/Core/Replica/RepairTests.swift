@@ -298,6 +298,31 @@ import Testing
         #expect(try cluster.version(of: "missed", at: 3) == (hasAlarm ? 0 : 100))
     }
 
+    @Test(arguments: [false, true])
+    func anEntryInThePlaceOfACompactedOneIsAcknowledgedOnlyWithItsTerm(hasOtherTerm: Bool) throws {
+        let cluster = try cluster { options in
+            options.raft.maxRetainedEntries = 20
+            options.raft.maxCatchUpEntries = 20
+        }
+        try cluster.put("old", by: 1)
+        let follower = try cluster.replica(3)
+        let (index, term) = (follower.lastIndex, follower.term)
+        try cluster.elect(2)
+        for _ in 0..<100 {
+            try cluster.put("new", by: 2)
+            try cluster.pass(ticks: 1)
+        }
+        #expect(follower.raft.log.snapshotIndex > index)
+        let entry = Entry(index: index, term: hasOtherTerm ? follower.term : term, data: [1])
+        let append = Message.AppendRequest(
+            previousIndex: index - 1, previousTerm: term, commit: index - 1, entries: [entry])
+        let rejected = follower.statistics.rejectedMessages
+        try cluster.give(.received(.raft(Message(from: 2, to: 3, term: follower.term, body: .append(append)))), to: 3)
+        #expect(follower.statistics.rejectedMessages - rejected == (hasOtherTerm ? 1 : 0))
+        try cluster.put("later", by: 2)
+        #expect(try cluster.version(of: "later", at: 3) == (hasOtherTerm ? 0 : 1))
+    }
+
     @Test func anOperatorsAlarmStaysAlthoughAllCopiesAgree() throws {
         let cluster = try cluster()
         try cluster.propose(Command.alarm(.activate, member: 2, type: .corrupt, origin: .client), by: 1)
