@@ -99,11 +99,14 @@ extension LivenessCheck {
         guard Self.isCore(core, in: simulation) else { return nil }
         // A broken leader does the most harm, so it is often the first to be left out.
         let leaders = core.filter { $0.process?.replica.role == .leader && simulation.faultRandom.chance(500) }
-        for member in leaders + core.shuffled(using: &simulation.faultRandom) {
+        // Beside slow disks, so does a fast member that comes and goes.
+        let racers = simulation.hardware.slowDisks == .some ? core.filter(simulation.hasFastDisk) : []
+        for member in racers + leaders + core.shuffled(using: &simulation.faultRandom) {
             let rest = core.filter { $0 !== member }
             if Self.isCore(rest, in: simulation) { core = rest }
         }
-        let faults = LastingFault.allCases.filter { $0.isTolerated(preVote: simulation.knobs.preVote) }
+        let tolerated = LastingFault.allCases.filter { $0.isTolerated(preVote: simulation.knobs.preVote) }
+        let faults = racers.isEmpty || simulation.faultRandom.chance(250) ? tolerated : [.crashLoop, .flapping]
         self.init(simulation: simulation, core: core, faults: faults, limit: Self.limit(in: simulation))
     }
 
@@ -145,5 +148,11 @@ extension LivenessCheck {
 
     private static func rank(of replica: Replica) -> (Term, LogIndex, LogIndex) {
         (replica.raft.log.lastTerm, replica.lastIndex, replica.raft.appliedIndex)
+    }
+}
+
+extension Simulation {
+    fileprivate func hasFastDisk(_ member: SimulatedMember) -> Bool {
+        hardware.disk(at: member.address, knobs).syncTime.upperBound < knobs.electionTimeout
     }
 }
