@@ -600,7 +600,9 @@ def test_three_members_of_etcd_with_certificates_and_jwt_lose_their_leader(pair,
         leader.signal(fault)
         writers.wait_for_more(400)
         pair.run("--cut-over")
-        assert "taken over" in link.last_words()
+        # A link that has waited for the frozen member may see the open etcd first.
+        told = link.last_words()
+        assert "taken over" in told or "has been opened for clients" in told, told
         with others[0].client() as client:
             writers.check(client)
             assert client.get(b"lock") and list(everything(client)["users"]) == ["ann"]
