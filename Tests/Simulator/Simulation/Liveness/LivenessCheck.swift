@@ -107,7 +107,9 @@ extension LivenessCheck {
         }
         let tolerated = LastingFault.allCases.filter { $0.isTolerated(preVote: simulation.knobs.preVote) }
         let faults = racers.isEmpty || simulation.faultRandom.chance(250) ? tolerated : [.crashLoop, .flapping]
-        self.init(simulation: simulation, core: core, faults: faults, limit: Self.limit(in: simulation))
+        // A slow majority gets its turn in the end by chance, so only a shorter limit shows that elections are spoiled.
+        let limit = Self.limit(in: simulation) / (racers.isEmpty ? 1 : 2)
+        self.init(simulation: simulation, core: core, faults: faults, limit: limit)
     }
 
     /// The script in which a backup is restored on all machines, and only a majority of them starts.
