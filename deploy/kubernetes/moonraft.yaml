@@ -8,7 +8,7 @@ metadata:
   labels:
     app.kubernetes.io/name: "moonraft"
     app.kubernetes.io/instance: "moonraft"
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
 spec:
   maxUnavailable: 1
   selector:
@@ -25,7 +25,7 @@ metadata:
   labels:
     app.kubernetes.io/name: "moonraft"
     app.kubernetes.io/instance: "moonraft"
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
 data:
   moonraft.toml: |
     [auth]
@@ -64,7 +64,7 @@ metadata:
   labels:
     app.kubernetes.io/name: "moonraft"
     app.kubernetes.io/instance: "moonraft"
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
 data:
   users.toml: |
     enabled = true
@@ -83,7 +83,7 @@ metadata:
   labels:
     app.kubernetes.io/name: "moonraft"
     app.kubernetes.io/instance: "moonraft"
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
     app.kubernetes.io/component: peers
 spec:
   clusterIP: None
@@ -106,7 +106,7 @@ metadata:
   labels:
     app.kubernetes.io/name: "moonraft"
     app.kubernetes.io/instance: "moonraft"
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
 spec:
   type: ClusterIP
   selector:
@@ -124,7 +124,7 @@ metadata:
   labels:
     app.kubernetes.io/name: "moonraft"
     app.kubernetes.io/instance: "moonraft"
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
 spec:
   # Must equal cluster.size in the ConfigMap.
   replicas: 3
@@ -181,7 +181,7 @@ spec:
               app.kubernetes.io/component: member
       containers:
         - name: moonraft
-          image: "moonraft:0.8.0"
+          image: "moonraft:0.9.0"
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
@@ -262,7 +262,7 @@ metadata:
   labels:
     app.kubernetes.io/name: "moonraft"
     app.kubernetes.io/instance: "moonraft"
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
     helm.sh/hook-weight: "-20"
@@ -276,7 +276,7 @@ metadata:
   labels:
     app.kubernetes.io/name: "moonraft"
     app.kubernetes.io/instance: "moonraft"
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
     helm.sh/hook-weight: "-20"
@@ -294,7 +294,7 @@ metadata:
   labels:
     app.kubernetes.io/name: "moonraft"
     app.kubernetes.io/instance: "moonraft"
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
     helm.sh/hook-weight: "-15"
@@ -311,7 +311,7 @@ metadata:
   labels:
     app.kubernetes.io/name: "moonraft"
     app.kubernetes.io/instance: "moonraft"
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
     helm.sh/hook-weight: "-10"
@@ -340,7 +340,7 @@ spec:
       restartPolicy: Never
       containers:
         - name: create
-          image: "moonraft:0.8.0"
+          image: "moonraft:0.9.0"
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           resources:

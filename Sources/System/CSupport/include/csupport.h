@@ -8,7 +8,7 @@
 #include <stdint.h>
 
 // The version of Moonraft. The server and the command line client report it.
-#define MOONRAFT_VERSION "0.8.0"
+#define MOONRAFT_VERSION "0.9.0"
 
 // ---- CRC32C (Castagnoli, reflected polynomial 0x82f63b78) ----
 
