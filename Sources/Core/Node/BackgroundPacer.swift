@@ -71,12 +71,10 @@ package final class BackgroundPacer: Sendable {
 
     /// Blocks for a while if writes are slow. Call it after each step of a few milliseconds, with no lock held.
     ///
-    /// - Parameters:
-    ///   - start: when the step began.
-    ///   - share: how much of the usual pause to take. Work that a client waits for takes less.
-    package func giveWay(after start: Instant, share: Double = 1) {
+    /// - Parameter start: when the step began.
+    package func giveWay(after start: Instant) {
         let now = Instant.now
-        let pause = min(controller.withLock { $0.pause(after: now - start, now: now) } * share, Self.maxPause)
+        let pause = min(controller.withLock { $0.pause(after: now - start, now: now) }, Self.maxPause)
         guard pause.wholeMicroseconds > 0 else { return }
         pausedNanoseconds.add(pause.wholeNanoseconds, ordering: .relaxed)
         usleep(UInt32(pause.wholeMicroseconds))

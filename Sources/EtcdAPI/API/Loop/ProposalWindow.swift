@@ -152,7 +152,12 @@ final class SharedWindow: @unchecked Sendable {
 
     /// What each flow may have in flight whatever the others do: some hundred small entries.
     static let reservedBytes = 256 << 10
-    private static let maxPause = TimeAmount.milliseconds(100)
+    /// While small entries suffer, a large one is followed by a pause of this multiple of its latency. Much of its cost comes
+    /// after its response, when each member writes it to the database.
+    private static let pauseFactor: Int64 = 4
+    private static let maxPause = TimeAmount.milliseconds(250)
+    /// One late entry causes pauses for this long. Otherwise they would end as soon as they help.
+    private static let protectionTime = TimeAmount.seconds(1)
 
     private let lock = NIOLock()
     private let isBacklogged: @Sendable () -> Bool
@@ -216,17 +221,18 @@ final class SharedWindow: @unchecked Sendable {
         }
     }
 
-    /// One large entry can be more than the smallest window. If it has kept another flow's small entries waiting, the next one
-    /// follows only after half of its time.
+    /// One large entry can be more than the smallest window. So the next one waits for a while if another flow's small entries
+    /// have been very late.
     private func pauseIfOthersSuffer(after slot: Slot, _ now: NIODeadline) {
         let latency = now - slot.grantedAt
-        if slot.permit.isReserved, controller.isLate(latency) { onLateWrite() }
-        guard controller.isVeryLate(latency) else { return }
-        if slot.permit.isReserved { return lastLate = (slot.permit.flow, now) }
-        guard let lastLate, lastLate.flow != slot.permit.flow, lastLate.at + Self.maxPause > slot.grantedAt else {
-            return
+        if slot.permit.isReserved {
+            if controller.isLate(latency) { onLateWrite() }
+            if controller.isVeryLate(latency) { lastLate = (slot.permit.flow, now) }
+        } else if slot.cost > WindowController.minBytes, let lastLate, lastLate.flow != slot.permit.flow,
+            lastLate.at + Self.protectionTime > slot.grantedAt
+        {
+            pauseEnd = now + min(latency * Self.pauseFactor, Self.maxPause)
         }
-        pauseEnd = now + min(.nanoseconds(latency.nanoseconds / 2), Self.maxPause)
     }
 
     private func resize(_ now: NIODeadline) {

@@ -322,9 +322,6 @@ final class PinTimeout {
 /// Reads long ranges on its own thread, so that they do not block other clients. The flows of all event loops share its time by
 /// fair queueing.
 package final class RangeThread: Sendable {
-    /// While writes are late, the thread pauses for at most twice as long as it works.
-    private static let shareOfPauses = 0.5
-
     /// The event loops bound the queue. They pass on only a few reads of each flow (LongReads, ConcurrencyReads).
     private let worker = Worker(queue: WeightedQueue<@Sendable (LMDBRecordReader) -> Void>())
     private let node: Node
@@ -368,7 +365,7 @@ package final class RangeThread: Sendable {
             job(reader)
             let took = NIODeadline.now() - start
             worker.withQueue { $0.charge(flow, Int(took.nanoseconds)) }
-            node.status.background.giveWay(after: Instant(start), share: Self.shareOfPauses)
+            node.status.background.giveWay(after: Instant(start))
         }
         // Each request needs its result, also at a stop, or its audit record would be missing.
         let remaining = worker.withQueue { exchange(&$0, with: WeightedQueue()) }

@@ -75,6 +75,35 @@ import Testing
         }
         #expect(granted.withLockedValue { $0.count { $0.name == "heavy" } } == 80)
     }
+
+    /// Passes an entry through the window between these milliseconds. False if it would have to wait.
+    private func apply(_ cost: Int, of name: String, during span: Range<Int64>) -> Bool {
+        guard let slot = window.acquire(cost, for: flow(name), now: now + .milliseconds(span.lowerBound)) else {
+            return false
+        }
+        window.release(slot, wasApplied: true, now: now + .milliseconds(span.upperBound))
+        return true
+    }
+
+    @Test func largeEntriesPauseForASecondAfterAnotherFlowWasVeryLate() {
+        #expect(apply(100, of: "steady", during: 0..<2))
+        #expect(apply(100, of: "steady", during: 10..<100))
+        // The large entry need not be late itself.
+        #expect(apply(1 << 20, of: "large", during: 500..<510))
+        #expect(!apply(1 << 20, of: "large", during: 549..<560))
+        #expect(apply(100, of: "steady", during: 549..<551))
+        #expect(apply(1 << 20, of: "large", during: 551..<560))
+        #expect(apply(1 << 20, of: "large", during: 1100..<1110))
+        #expect(apply(1 << 20, of: "large", during: 1110..<1120))
+    }
+
+    @Test(arguments: [("steady", 20), ("large", 100)] as [(String, Int64)])
+    func largeEntriesDoNotPauseUnlessAnotherFlowWasVeryLate(name: String, end: Int64) {
+        #expect(apply(100, of: "steady", during: 0..<2))
+        #expect(apply(100, of: name, during: 10..<end))
+        #expect(apply(1 << 20, of: "large", during: 100..<200))
+        #expect(apply(1 << 20, of: "large", during: 200..<300))
+    }
 }
 
 @Suite struct RequestClassifierTests {
