@@ -219,7 +219,7 @@ def test_a_stopping_server_ends_the_wait(tmp_path, binary):
     member.stop()
 
 
-@pytest.mark.etcd_differs("it checks the space for every transaction, also one that puts nothing", before="3.5.7")
+@pytest.mark.etcd_differs("once its file exceeds the quota, it rejects even a transaction that puts nothing", before="3.5.7", run=False)
 def test_locks_are_given_back_without_space(tmp_path, binary):
     """Under NOSPACE nothing new is taken, and what makes room is done."""
     member = Server(tmp_path, flags=["--quota-backend-bytes", "20000000"]).start()
