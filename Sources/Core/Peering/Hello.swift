@@ -204,6 +204,7 @@ extension PeerInfo {
         precedence.concession = Precedence.Concession(rawValue: UInt8(clamping: hello.concession)) ?? .relayed
         precedence.isUnused = hello.isUnused
         precedence.copies = hello.copies
+        fullService = hello.fullService.suffix(FullService.maxPeriods).map { $0.start...max($0.start, $0.end) }
         disputedMembers = hello.disputedMembers.map { MemberID($0) }
         isDamaged = hello.isDamaged
         isDiskFull = hello.isDiskFull
@@ -227,6 +228,9 @@ extension PeerInfo {
         hello.concession = UInt32(precedence.concession.rawValue)
         hello.isUnused = precedence.isUnused
         hello.copies = precedence.copies
+        hello.fullService = fullService.map { period in
+            .with { ($0.start, $0.end) = (period.lowerBound, period.upperBound) }
+        }
         hello.disputedMembers = disputedMembers.map(\.rawValue)
         hello.isDamaged = isDamaged
         hello.isDiskFull = isDiskFull

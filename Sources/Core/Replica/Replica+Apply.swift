@@ -151,7 +151,7 @@ extension Replica {
         backend.schedule.applied(bytes: 0)
         let requester = proposals.takeChange(index: entry.index, term: entry.term, tag: logged.tag)
         if isInForce, logged.list != nil, logged.tag != .managed {
-            machine.lastWrite = ClientWrite(index: entry.index, term: entry.term)
+            machine.lastWrite = ClientWrite(index: entry.index, term: entry.term, second: machine.times.newestSecond)
         }
         if isInForce { membershipChanged() }
         if logged.list != nil {

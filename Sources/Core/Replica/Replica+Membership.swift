@@ -59,6 +59,8 @@ extension Replica {
         case .peer(_, let run, let number): tag = EntryTag(run: run, number: number)
         }
         let change = ConfigChange(next.list.steps, context: tag.bytes + encoded)
+        // A change cannot carry a time. Without one, nobody could tell whether it came before a force or a restore.
+        if !raft.hasUnappliedChange, clock.needsStamp(term: raft.term) { proposeTime(ticker.lastTick) }
         do throws(ProposalError) {
             _ = try raft.proposeConfigChange(change)
             if case .local(let waiter) = next.requester {

@@ -167,7 +167,7 @@ extension Replica {
         let isLeader = precedence.hasLeader && (raft.role == .leader || isSoleVoter)
         participation.fullService.observe(
             isComplete: precedence.hasLeader && serving == .yes && raft.confState.voters.allSatisfy(connected.contains),
-            at: configuration.wallClockOffset + now.uptime, electionTimeout: configuration.electionTimeout)
+            at: configuration.wallClockOffset + now.uptime)
         if participation.mustAnnounce(machine.lastWrite) { announceLineage() }
         effects.handshakes += participation.review(precedence, isLeader: isLeader, connected: connected, view, now: now)
         // An entry that is not applied yet may be this very command.
@@ -189,6 +189,9 @@ extension Replica {
 
     private var currentAdvice: String? {
         if !participation.mayServe { return view.concession(to: participation.divergedPeers.winner) }
+        if isStalled, backend.disk.room.isFull {
+            return "the disk of this member is full; see \"A full disk\" in docs/operating/sizing.md"
+        }
         if isStalled {
             return "the disk of this member does not respond; see \"A disk hangs\" in \(MemberView.mistakesPage)"
         }

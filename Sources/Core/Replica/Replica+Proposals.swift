@@ -74,6 +74,9 @@ extension Replica {
         proposeHere(admitted([QueuedProposal(proposal: proposal, since: now)], now: now))
     }
 
+    /// Appends an entry that changes nothing, and only carries the time.
+    func proposeTime(_ now: Instant) { proposeOwn(Command.leaseCheckpoint([]), now: now) }
+
     /// Appends commands of the core that have no waiter.
     ///
     /// - Returns: whether all of them are in the log now.

@@ -78,10 +78,7 @@ extension Replica {
         recordLineage(now)
         // A change may have waited for an entry that is applied by now.
         membership.retryChanges()
-        if clock.hasSteppedBack(term: raft.term) {
-            // This entry changes nothing, and only carries the time.
-            proposeOwn(Command.leaseCheckpoint([]), now: now)
-        }
+        if clock.hasSteppedBack(term: raft.term) { proposeTime(now) }
         if let target = backend.dueAutoCompaction(machine, clock, now: now) {
             proposeOwn(Command.compact(revision: target, origin: .core), now: now)
         }

@@ -73,7 +73,9 @@ package final class Replica {
         peerInfo.lineage = machine.lineageSummary(with: raft.log)
         peerInfo.precedence = Precedence(raft, machine, connected: [raft.id])
         if let wanted = configuration.wantedMembers { peerInfo.wanted = wanted.summary }
-        participation = Participation(peerInfo: peerInfo, beganEmpty: raft.lastIndex <= RaftLog.bootstrap.snapshotIndex)
+        participation = Participation(
+            peerInfo: peerInfo, beganEmpty: raft.lastIndex <= RaftLog.bootstrap.snapshotIndex,
+            electionTimeout: configuration.electionTimeout)
         ticker = Ticker(configuration, now: now)
         leases = LeaseSchedule(tickInterval: configuration.tickInterval, now: now)
         backend = BackendWork(

@@ -193,6 +193,12 @@ package nonisolated struct Format_Hello: @unchecked Sendable {
     set {_uniqueStorage()._copies = newValue}
   }
 
+  /// The latest periods in which the sender's side had all its voters, for members that have restarted since.
+  package var fullService: [Format_Period] {
+    get {_storage._fullService}
+    set {_uniqueStorage()._fullService = newValue}
+  }
+
   /// The members that a CORRUPT alarm names, and whose data no snapshot may replace.
   package var disputedMembers: [UInt64] {
     get {_storage._disputedMembers}
@@ -256,6 +262,21 @@ package nonisolated struct Format_Hello: @unchecked Sendable {
   fileprivate var _storage = _StorageClass.defaultInstance
 }
 
+/// Microseconds since 1970.
+package nonisolated struct Format_Period: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var start: UInt64 = 0
+
+  package var end: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
 /// The sender's latest value of one topic.
 package nonisolated struct Format_Gossip: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
@@ -309,7 +330,7 @@ fileprivate nonisolated let _protobuf_package = "moonraft.format"
 
 nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Hello"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}purpose\0\u{3}cluster_id\0\u{3}member_id\0\u{3}target_id\0\u{1}name\0\u{3}peer_urls\0\u{3}product_version\0\u{4}\u{2}cluster_token\0\u{2}\u{2}members\0\u{3}rejection_code\0\u{3}rejection_message\0\u{1}incarnation\0\u{1}run\0\u{3}is_waiting\0\u{1}incarnations\0\u{3}supported_feature_level\0\u{3}membership_index\0\u{4}\u{8}wanted_size\0\u{3}wanted_digest\0\u{3}is_stopping\0\u{3}asks_to_join\0\u{3}knows_leader\0\u{1}lineage\0\u{3}active_voters\0\u{1}concession\0\u{3}is_unused\0\u{3}is_damaged\0\u{3}max_feature_level\0\u{3}stopped_voters\0\u{1}gossip\0\u{4}\u{6}is_disk_full\0\u{4}\u{5}leader_priority\0\u{3}sync_microseconds\0\u{3}quorum_round_trip_microseconds\0\u{3}reached_voters\0\u{3}manual_move_term\0\u{1}copies\0\u{3}disputed_members\0\u{c}\u{8}\u{1}\u{c}\u{a}\u{1}\u{c}\u{18}\u{3}\u{c}\u{14}\u{4}\u{c}F\u{1}\u{1}")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}purpose\0\u{3}cluster_id\0\u{3}member_id\0\u{3}target_id\0\u{1}name\0\u{3}peer_urls\0\u{3}product_version\0\u{4}\u{2}cluster_token\0\u{2}\u{2}members\0\u{3}rejection_code\0\u{3}rejection_message\0\u{1}incarnation\0\u{1}run\0\u{3}is_waiting\0\u{1}incarnations\0\u{3}supported_feature_level\0\u{3}membership_index\0\u{4}\u{8}wanted_size\0\u{3}wanted_digest\0\u{3}is_stopping\0\u{3}asks_to_join\0\u{3}knows_leader\0\u{1}lineage\0\u{3}active_voters\0\u{1}concession\0\u{3}is_unused\0\u{3}is_damaged\0\u{3}max_feature_level\0\u{3}stopped_voters\0\u{1}gossip\0\u{4}\u{6}is_disk_full\0\u{4}\u{5}leader_priority\0\u{3}sync_microseconds\0\u{3}quorum_round_trip_microseconds\0\u{3}reached_voters\0\u{3}manual_move_term\0\u{1}copies\0\u{3}disputed_members\0\u{3}full_service\0\u{c}\u{8}\u{1}\u{c}\u{a}\u{1}\u{c}\u{18}\u{3}\u{c}\u{14}\u{4}\u{c}F\u{1}\u{1}")
 
   fileprivate class _StorageClass {
     var _purpose: UInt64 = 0
@@ -340,6 +361,7 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
     var _concession: UInt32 = 0
     var _isUnused: Bool = false
     var _copies: [UInt64] = []
+    var _fullService: [Format_Period] = []
     var _disputedMembers: [UInt64] = []
     var _isDamaged: Bool = false
     var _maxFeatureLevel: UInt32 = 0
@@ -388,6 +410,7 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
       _concession = source._concession
       _isUnused = source._isUnused
       _copies = source._copies
+      _fullService = source._fullService
       _disputedMembers = source._disputedMembers
       _isDamaged = source._isDamaged
       _maxFeatureLevel = source._maxFeatureLevel
@@ -454,6 +477,7 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
         case 54: try { try decoder.decodeSingularUInt64Field(value: &_storage._manualMoveTerm) }()
         case 55: try { try decoder.decodeRepeatedFixed64Field(value: &_storage._copies) }()
         case 56: try { try decoder.decodeRepeatedUInt64Field(value: &_storage._disputedMembers) }()
+        case 57: try { try decoder.decodeRepeatedMessageField(value: &_storage._fullService) }()
         default: break
         }
       }
@@ -580,6 +604,9 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
       if !_storage._disputedMembers.isEmpty {
         try visitor.visitPackedUInt64Field(value: _storage._disputedMembers, fieldNumber: 56)
       }
+      if !_storage._fullService.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._fullService, fieldNumber: 57)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -617,6 +644,7 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
         if _storage._concession != rhs_storage._concession {return false}
         if _storage._isUnused != rhs_storage._isUnused {return false}
         if _storage._copies != rhs_storage._copies {return false}
+        if _storage._fullService != rhs_storage._fullService {return false}
         if _storage._disputedMembers != rhs_storage._disputedMembers {return false}
         if _storage._isDamaged != rhs_storage._isDamaged {return false}
         if _storage._maxFeatureLevel != rhs_storage._maxFeatureLevel {return false}
@@ -631,6 +659,41 @@ nonisolated extension Format_Hello: SwiftProtobuf.Message, SwiftProtobuf._Messag
       }
       if !storagesAreEqual {return false}
     }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Format_Period: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".Period"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}start\0\u{1}end\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.start) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.end) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.start != 0 {
+      try visitor.visitSingularUInt64Field(value: self.start, fieldNumber: 1)
+    }
+    if self.end != 0 {
+      try visitor.visitSingularUInt64Field(value: self.end, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Format_Period, rhs: Format_Period) -> Bool {
+    if lhs.start != rhs.start {return false}
+    if lhs.end != rhs.end {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -182,7 +182,8 @@ def test_old_members_without_writes_do_not_undo_a_recovery(tmp_path, is_managed)
     assert read(survivor, b"key/") == written and alarms(survivor) == set()
 
 
-def test_a_written_copy_of_an_old_volume_does_not_stop_a_cluster_that_has_had_no_write_since(tmp_path):
+@pytest.mark.parametrize("restarts", [False, pytest.param(True, marks=pytest.mark.long)], ids=["running", "restarted"])
+def test_a_written_copy_of_an_old_volume_does_not_stop_a_cluster_that_has_had_no_write_since(tmp_path, restarts):
     site = Site(tmp_path)
     site.form(3)
     original, copy = site[0], site[3]
@@ -195,6 +196,10 @@ def test_a_written_copy_of_an_old_volume_does_not_stop_a_cluster_that_has_had_no
     copy.cut_off()
     copy.flags += ["--force-new-cluster"]
     write(copy.spawn(), b"key/staging/")
+    for member in site[:3] if restarts else []:
+        member.stop()
+        member.spawn()
+        site.settle(3)
     copy.reconnect()
     copy.serves_nobody("other_history")
     until(lambda: alarms(original))
@@ -296,6 +301,28 @@ def test_a_second_restore_uses_no_revision_of_the_first(tmp_path, size, is_manag
             watch.open(b"key/", start_revision=seen + 1)
             ended = watch.next()
             assert ended.canceled and ended.compact_revision == revision
+
+
+@pytest.mark.parametrize("returning", [pytest.param(1, marks=pytest.mark.long), 2])
+def test_members_of_an_abandoned_restore_do_not_undo_the_next_one(tmp_path, returning):
+    site = Site(tmp_path)
+    site.form(3)
+    written = write(site[0], b"key/old/")
+    backup = site.back_up("backup.db")
+    Operator(tmp_path, site).restore(backup, site[:3])
+    site.settle(3)
+    write(site[0], b"key/abandoned/")
+    for member in site[:3]:
+        member.kill()
+    time.sleep(1)  # The times of writes are whole seconds.
+    site[0].lose_volume()
+    run([SERVER_BINARY, "snapshot", "restore", backup, "--config", site.file, "--name", site[0].name])
+    written.update(write(site[0].spawn(), b"key/new/"))
+    old = [member.spawn() for member in site[1:1 + returning]]
+    for member in old:
+        member.serves_nobody("other_history")
+    until(lambda: alarms(site[0]))
+    assert site[0].is_ready() and read(site[0], b"key/") == written
 
 
 def test_a_member_that_returns_alone_with_a_smaller_size_names_the_way_out(tmp_path):

@@ -65,8 +65,10 @@ private enum Claim: Comparable {
             self = .nothing
             return
         }
+        // The other need not descend from this one: a second restore of one backup replaces the first.
         let isReplaced =
-            other.identity.ancestors.contains(own.identity.id) && write.second < other.identity.beganAt / 1_000_000
+            !other.identity.ancestors.isEmpty && own.identity.isOlder(than: other.identity)
+            && write.second < other.identity.beganAt / 1_000_000
         // Otherwise a loser that restarts with `--force-new-cluster` would win with the writes with which it has lost.
         let isForcedAgain = own.identity.ancestors.contains(other.identity.id) && write.index <= own.identity.forkIndex
         self = isReplaced || isForcedAgain ? .earlierWrites : .writes
@@ -173,29 +175,4 @@ package struct Precedence: Equatable, Sendable {
 
     package var hasLeader: Bool { activeVoters > 0 }
     var hasConceded: Bool { concession != .none }
-}
-
-/// For how long this member has seen its cluster with a leader and all voters.
-///
-/// A lineage that began in that time has taken over no member and rescues nothing: it was forced from a copy of a volume, or
-/// restored beside the cluster. Its writes therefore do not outweigh the cluster, even if that has had none since.
-struct FullService {
-    /// An election or a quick restart interrupts nothing. A longer gap may be an outage, or a pause of the whole cluster.
-    static let maxGapTimeouts = 3
-
-    /// Times since 1970.
-    private var period: (start: Duration, end: Duration)?
-    private var isComplete = false
-
-    mutating func observe(isComplete: Bool, at time: Duration, electionTimeout: Duration) {
-        self.isComplete = isComplete
-        if let end = period?.end, time - end > electionTimeout * Self.maxGapTimeouts { period = nil }
-        if isComplete { period = (period?.start ?? time, time) }
-    }
-
-    func includesBeginning(of lineage: Lineage) -> Bool {
-        guard isComplete, let period, lineage.id != 0 else { return false }
-        let beginning = Duration.microseconds(lineage.beganAt)
-        return period.start < beginning && beginning <= period.end
-    }
 }

@@ -33,7 +33,7 @@ struct Participation {
     private(set) var divergedPeers = DivergedPeers()
     /// The last leader that has sent another entry than this member has committed at that index.
     var contradiction: (leader: MemberID, term: Term, index: LogIndex)?
-    var fullService = FullService()
+    var fullService: FullService
     /// Whether this process has begun with an empty log.
     private let beganEmpty: Bool
     /// When this member starts the first election of a new cluster; nil if it does not.
@@ -43,8 +43,9 @@ struct Participation {
     /// False while another lineage goes on in place of this one. It is stored, because each proposal asks.
     private(set) var mayServe = true
 
-    init(peerInfo: PeerInfo, beganEmpty: Bool) {
+    init(peerInfo: PeerInfo, beganEmpty: Bool, electionTimeout: Duration) {
         self.peerInfo = peerInfo
+        fullService = FullService(electionTimeout: electionTimeout)
         self.beganEmpty = beganEmpty
     }
 
@@ -108,10 +109,15 @@ struct Participation {
         if connected.contains(where: { reported[$0]?.precedence.concession == .direct }) { side.concession = .relayed }
         if isLeader, divergedPeers.winner != nil { side.concession = .direct }
         mayServe = !side.hasConceded && divergedPeers.winner == nil
-        return announce { $0.precedence = side }
+        // The present period grows with each tick, and only a voter that is missing will need it.
+        let periods = fullService.isComplete ? peerInfo.fullService : fullService.periods
+        return announce {
+            $0.precedence = side
+            $0.fullService = periods
+        }
     }
 
-    /// The diverged lineages that this member, or a peer that has run for longer, knows to be copies.
+    /// The diverged lineages that this member, or one of its peers, knows to be copies.
     private func knownCopies(connected: [MemberID]) -> [UInt64] {
         let copies = divergedPeers.all.filter { peer in
             let identity = peer.lineage.identity
@@ -123,7 +129,7 @@ struct Participation {
     }
 
     /// Whether the Hello needs this write. The first one of a term may be the first that another lineage lacks. And a Hello must
-    /// not claim a later write than its member has, or both sides would concede. A change of members has no time, and would.
+    /// not claim a later write than its member has, or both sides would concede. A write without a time would.
     func mustAnnounce(_ write: ClientWrite) -> Bool {
         let announced = peerInfo.lineage?.lastWrite ?? ClientWrite()
         return announced.term < write.term || (announced.index < write.index && announced.second > write.second)
@@ -201,7 +207,9 @@ struct Participation {
         let peer = check.hello.peer
         // The list of a cluster's first member names only itself, so it has elected itself without a wait.
         let isNew = view.holdsNothing || view.isSoleVoter && (beganEmpty || peerInfo.precedence.isUnused)
-        if isNew, check.knowsOtherDirectory { decision.effects += leave(view.lostDirectory(reportedBy: peer)) }
+        if isNew, check.knowsOtherDirectory, !check.isRestoreInUse {
+            decision.effects += leave(view.lostDirectory(reportedBy: peer))
+        }
         if let mismatch = check.directoryMismatch ?? check.oldRelease { return mismatch }
         if let diverged {
             let text =
@@ -224,6 +232,7 @@ struct Participation {
         // A joining member hears from the others before it knows that they are members.
         if reported.count >= IncarnationTable.maxEntries { reported = reported.filter { view.member($0.key) != nil } }
         reported[hello.peer] = theirs
+        for period in theirs.fullService { fullService.add(period) }
         let hasSameBackup = peerInfo.lineage?.identity.cause == .restore && theirs.lineage == peerInfo.lineage
         wait?.met(hello.peer, isWaiting: theirs.isWaiting, hasSameBackup: hasSameBackup, now: now)
         // A peer records only a directory that has ended its wait, so a restart before the first vote needs no second one.

@@ -67,6 +67,13 @@ struct PeerCheck {
             ?? (hello.rejection == .otherDirectory && view.holdsNothing)
     }
 
+    /// Whether clients have written to this member since its restore. Two restores can have the same member ids, so a peer that
+    /// knows another directory for it may belong to the abandoned one. `DivergedPeer.prevails` then decides.
+    var isRestoreInUse: Bool {
+        guard conflict == .fork, let lineage = view.lineage, let other = theirs.lineage else { return false }
+        return lineage.identity.cause == .restore && lineage.hasWrites(missingFrom: other)
+    }
+
     /// The entry that the peer has applied, if this sole voter lacks it. Nothing is committed without a sole voter, so its
     /// data directory is then an older copy.
     var entryBeyondSoleVoter: LogIndex? {

@@ -27,6 +27,8 @@ package struct PeerInfo: Equatable, Sendable {
     /// Nil while the member has no state.
     package var lineage: LineageSummary?
     package var precedence = Precedence()
+    /// What it knew when it last missed a voter.
+    package var fullService: [FullService.Period] = []
     /// Whether its database is damaged.
     package var isDamaged = false
     /// The members that a CORRUPT alarm names. One that waits for a snapshot cannot learn that from the log.

@@ -48,6 +48,9 @@ package struct LogClock {
         return time.step(after: stamped.reading.second) < 0
     }
 
+    /// Whether the next command would get the time.
+    func needsStamp(term: Term) -> Bool { reading.map { needsStamp(at: $0, term: term) } ?? false }
+
     /// Appends commands to the leader's log. The first one of each second and of each term gets the time.
     @inline(__always)
     mutating func propose(_ entries: consuming [[UInt8]], to raft: inout RaftCore, _ machine: StateMachine)

@@ -439,7 +439,7 @@ extension Topic {
                 Check(
                     name: "versions-differ", severity: .warning,
                     advice: "Finish the upgrade, one member at a time.",
-                    command: "moonctl endpoint status --cluster -w table",
+                    command: "moonctl top --once -o json",
                     leadsTo: [.unfinishedChange],
                     detector: .cluster { members in
                         members.differences(in: "The version") { $0.version }

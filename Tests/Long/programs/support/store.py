@@ -96,8 +96,9 @@ class Store(Production):
         return [record for record in records if record.get("user") == user and "plugin %s: " % self.pack in json.dumps(record)]
 
     def objects(self):
-        """The pack's metric of objects."""
-        request = urllib.request.Request(self.survivor.url + "/metrics", headers=self.survivor.headers)
+        """The pack's metric of objects, which only the leader shows."""
+        leader = self.leader()
+        request = urllib.request.Request(leader.url + "/metrics", headers=leader.headers)
         with urllib.request.urlopen(request, context=self.tls, timeout=30) as response:
             return packs.objects(self.pack, exposition(response.read().decode()))
 

@@ -50,6 +50,13 @@ extension Simulation {
         let old = all.dropFirst()
         hold(all)
         allowForks()
+        // The operator may first have tried another survivor.
+        if faultRandom.chance(300), let abandoned = old.first {
+            force(abandoned)
+            release([abandoned])
+            guard awaitWrite() else { return }
+            hold([abandoned])
+        }
         // The times of writes are known to the second.
         pass(2 * second)
         force(survivor)
@@ -72,7 +79,7 @@ extension Simulation {
     }
 
     /// A backup is restored with the same token on a spare machine, and gets a write. The cluster has had none since the backup,
-    /// but it has run with all its members, and must go on.
+    /// but it has run with all its members, and must go on, also after a rolling restart.
     func copyBesideIdleCluster() {
         endAllFaults()
         ledger.isReadOnly = true
@@ -91,6 +98,15 @@ extension Simulation {
             issue(.put(key: Past.key(of: nextOperation), value: [1], lease: 0), client: nil, to: copy, by: "root")
         }
         pass(timeouts: 2...5)
+        if originals.count >= 3, faultRandom.chance(500) {
+            for member in originals {
+                hold([member])
+                pass(timeouts: 1...6)
+                release([member])
+                guard wait(until: { originals.allSatisfy(\.servesClients) }) else { return }
+                pass(timeouts: 5...8)
+            }
+        }
         for route in routes { network.heal(from: route.from, to: route.to) }
         let hasStopped = wait(atMost: 20 * knobs.electionTimeout) {
             // The copy dials the cluster, as it does if its list names these machines.

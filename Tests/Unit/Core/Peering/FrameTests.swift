@@ -72,6 +72,7 @@ private func frames(_ bytes: [UInt8], maxBytes: Int = 1 << 20) throws -> [(Frame
         sender.peerInfo.candidacy.reachedVoters = 2
         sender.peerInfo.manualMoveTerm = 6
         sender.peerInfo.precedence.copies = [7, .max]
+        sender.peerInfo.fullService = [1...1, 5...(.max)]
         sender.peerInfo.disputedMembers = [8]
         let incarnations: [[UInt8]] = [[8, 1, 16, 5], [8, 3, 16, 6]]
         sender.peerInfo.incarnations = try #require(

@@ -72,13 +72,44 @@ private struct Fork {
 
     @Test func aClusterThatHasStoodStillDoesNotTakeARecoveryForACopy() {
         func isCopy(afterPause pause: Duration) -> Bool {
-            var service = FullService()
+            var service = FullService(electionTimeout: .seconds(1))
             for time in [.seconds(1), .seconds(2), .seconds(2) + pause] as [Duration] {
-                service.observe(isComplete: true, at: time, electionTimeout: .seconds(1))
+                service.observe(isComplete: true, at: time)
             }
             return service.includesBeginning(of: Lineage().forced(at: 1, id: 8, time: 2_500_000))
         }
         #expect(isCopy(afterPause: .seconds(3)) && !isCopy(afterPause: .seconds(4)))
+    }
+
+    @Test func aClusterRemembersItsFullServiceAfterItHasLostAVoter() {
+        var service = FullService(electionTimeout: .seconds(1))
+        for second in 1...30 { service.observe(isComplete: second <= 10, at: .seconds(second)) }
+        func copies() -> [UInt64] {
+            [5, 9, 20].filter { service.includesBeginning(of: Lineage().forced(at: 1, id: 8, time: $0 * 1_000_000)) }
+        }
+        #expect(copies() == [5], "the missing voter may have been forced just before its loss was noticed")
+        service.observe(isComplete: true, at: .seconds(31))
+        #expect(copies() == [5, 9])
+    }
+
+    @Test func periodsOfFullServiceAreMergedAndBounded() {
+        var service = FullService(electionTimeout: .microseconds(1))
+        for period in [20...30, 1...5, 8...10, 25...(.max)] as [FullService.Period] { service.add(period) }
+        #expect(service.periods == [1...10, 20...(.max)])
+        service = FullService(electionTimeout: .microseconds(1))
+        for start in (0..<100 as Range<UInt64>).reversed() { service.add(start * 10...start * 10) }
+        #expect(service.periods.map(\.lowerBound) == (84..<100).map { $0 * 10 })
+    }
+
+    @Test(arguments: [(30, [3]), (90, [1, 2])] as [(Int64, [MemberID])])
+    func aChangeOfMembersOutweighsAForceOnlyIfItCameLater(second: Int64, serving: [MemberID]) throws {
+        let fork = try Fork(at: 60)
+        try fork.old.replica(1).clock.set(second: second, now: fork.old.now)
+        try fork.old.pass(ticks: 60)
+        try #require(try fork.old.change(.remove(3)).memberIDs != nil)
+        try fork.forced.put("new", by: 3)
+        try fork.meet()
+        #expect(try fork.serving() == serving)
     }
 
     @Test func aTransactionThatWillChangeNothingDoesNotWinWhileItIsUnapplied() throws {

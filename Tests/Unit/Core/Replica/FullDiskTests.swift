@@ -48,6 +48,14 @@ struct FullDiskTests {
         #expect(cluster.logEvents[2]?.filter { $0.topic.kind == .diskSpace } == [.diskFull, .diskHasRoom])
     }
 
+    @Test(arguments: [true, false]) func aStalledMemberSaysWhetherItsDiskIsFull(isFull: Bool) throws {
+        try set(isFull ? full : .ample, on: [2])
+        cluster.stallDisks(of: [2])
+        try cluster.put("a", by: 1)
+        try cluster.pass(ticks: 80)
+        #expect(try cluster.replica(2).advice?.contains(isFull ? "A full disk" : "A disk hangs") == true)
+    }
+
     @Test func theRoomOfAMemberThatIsDownDoesNotCount() throws {
         try set(full, on: [2])
         cluster.crash(3)

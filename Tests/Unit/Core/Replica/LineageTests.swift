@@ -244,15 +244,15 @@ import Testing
     }
 
     /// A forced member gave way to that claim, while this side gave way to the forced member.
-    @Test func afterAChangeOfMembersTheHelloDoesNotKeepClaimingARecentWrite() throws {
+    @Test func afterAWriteWithoutATimeTheHelloDoesNotKeepClaimingARecentWrite() throws {
         let cluster = try Cluster.led()
         let leader = try cluster.replica(1)
         try cluster.introduceAll()
         try cluster.pass(ticks: 2)
-        leader.clock.set(second: 1_800_000_000, now: cluster.now)
         #expect(try cluster.change(.newLearner(4)).memberIDs != nil)
         try cluster.pass(ticks: 1)
         #expect(leader.peerInfo.lineage?.lastWrite.second == .max)
+        leader.clock.set(second: 1_800_000_000, now: cluster.now)
         try cluster.put("a", by: 1)
         try cluster.pass(ticks: 1)
         #expect(leader.peerInfo.lineage?.lastWrite.second == 1_800_000_000)
