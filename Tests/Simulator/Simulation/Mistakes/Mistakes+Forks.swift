@@ -69,7 +69,10 @@ extension Simulation {
         release(old)
         pass(timeouts: 3...10)
         endFault(partition)
-        let hasStopped = wait(atMost: 20 * knobs.electionTimeout) { survivor.process?.replica.serving == .otherLineage }
+        // A fault may take its leader away. Until the next election, it then rightly stops its own reads.
+        let hasStopped = wait(atMost: 20 * knobs.electionTimeout) {
+            survivor.process?.replica.serving == .otherLineage && survivor.process?.replica.leader != nil
+        }
         checker.require(!hasStopped, "old members without a new write undo a recovery: \(restReport)")
         let conceded = old.filter { $0.backend.state.meta.lineage.concededTo != nil }
         hold([survivor])
