@@ -412,6 +412,9 @@ def test_the_archive_of_most_members_gets_the_backups_also_if_the_writer_moves_t
         leader = cluster.start().wait_leader()
         writer = eventually(lambda: next((member for member in cluster.list() if "backup saved" in member.log_text()), None), 30)
         other = next(member for member in cluster.followers() if member is not writer)
+        # The first backup needs only two votes. Only the log shows the record that has all three.
+        votes = re.compile(b".{1,100}".join([re.escape(bytes(directory))] * 3), re.DOTALL)
+        eventually(lambda: any(votes.search(file.read_bytes()) for file in writer.data.glob("member/wal/*.wal")), 30)
         writer.kill()
         writer.flags = ["--backup.folder", str(tmp_path / "stray")]
         writer.spawn()
