@@ -37,9 +37,11 @@ extension Replica {
     /// applied ahead of the log. The backend may lag until its backlog makes this member reject writes. The clients of a sole
     /// voter have nowhere else to go.
     var isStalled: Bool {
+        func isOverdue(_ since: Instant?) -> Bool {
+            since.map { ticker.lastTick > $0 + configuration.requestTimeout } ?? false
+        }
         let backlogSince = backend.blockingSince(lastIndex: raft.log.lastIndex)
-        guard let since = backlogSince ?? ticker.diskSilentSince, !isSoleVoter else { return false }
-        return ticker.lastTick > since + configuration.requestTimeout
+        return (isOverdue(ticker.diskSilentSince) || isOverdue(backlogSince)) && !isSoleVoter
     }
 
     /// Whether the cluster works without this stalled member. If all disks hang, its data is as new as any.
