@@ -106,6 +106,11 @@ package final class HookChain {
         if !set.chain(.authz).isEmpty { scope.authorizes = SecondAuthorization(set, for: scope).allows }
     }
 
+    deinit {
+        // The state of the last request can hold links, whose VMs hold the scope.
+        scope.state = HookState()
+    }
+
     /// Sets what `kv.*` reads, after another thread has created the VMs. It is held weakly.
     package func attach(_ storeView: any PluginStoreView) { scope.storeView = storeView }
 

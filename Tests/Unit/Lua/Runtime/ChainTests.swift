@@ -35,6 +35,18 @@ import Testing
         }
     }
 
+    @Test func aChainLeavesNothingBehindWhateverItsLastRequestHasDone() throws {
+        let fixture = try PluginFixture()
+        weak var scope: HookScope?
+        weak var set: PluginSet?
+        do {
+            let chain = try fixture.loop(hook: "authz", body: "return false, 'no'", binding: "mode = \"warn\"")
+            (scope, set) = (chain.scope, chain.set)
+            #expect(chain.authorize(put("/a"), alice).isAllowed && chain.records.last?.verdict == .wouldDeny)
+        }
+        #expect(scope == nil && set == nil)
+    }
+
     @Test func aDryRunGetsTheResultsOfSideEffectsAndKeepsNone() throws {
         let fixture = try PluginFixture()
         try fixture.package(

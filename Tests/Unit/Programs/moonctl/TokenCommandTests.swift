@@ -76,7 +76,7 @@ import Testing
 
     @Test func aCommandThatHangsIsKilledWithItsChildren() async throws {
         await #expect(throws: TokenCommand.Problem("has not ended within 1s")) {
-            try await command("flock held sleep 600; true", timeout: .seconds(1)).run()
+            try await command("flock held sleep infinity; true", timeout: .seconds(1)).run()
         }
         #expect(try await command("flock held echo free").run().text == "free")
     }
