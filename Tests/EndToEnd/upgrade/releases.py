@@ -6,8 +6,8 @@ from pathlib import Path
 
 from harness import ROOT, SERVER_BINARY, moonctl_binary
 
-#: For each format, the commit that wrote its fixture: that of 0.4, 0.5, 0.6, 0.7 and 0.8, and the first with authors.
-COMMITS = {1: "212f34ea", 2: "989b3839", 3: "4b62418b", 4: "9547df1b", 5: "84f43f27", 6: "d8bd4a12"}
+#: For each format, the commit that wrote its fixture: that of 0.4, 0.5, 0.6, 0.7, 0.8 and 0.9.
+COMMITS = {1: "212f34ea", 2: "989b3839", 3: "4b62418b", 4: "9547df1b", 5: "84f43f27", 6: "bd603efb"}
 PRESENT_FORMAT = max(COMMITS)
 #: What a migration makes, and what a cluster writes until its feature level rises.
 MIGRATED_FORMAT = 5
