@@ -72,7 +72,8 @@ final class MaintenanceService {
 
     /// Returns the part of a value that members compare, or nil to skip the key. The applied index changes with every
     /// election and restart, and the remaining time of leases changes all the time, so neither is compared (etcd
-    /// server/storage/schema/bucket.go, DefaultIgnores). Neither is what a member records about its own copy.
+    /// server/storage/schema/bucket.go, DefaultIgnores). Neither is what a member records about its own copy, or Raft's list
+    /// of voters, which has more than one encoding. The records of the members are compared in its place.
     private static func compared(
         _ bucket: BackendBucket, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
     ) -> UnsafeRawBufferPointer? {
@@ -80,7 +81,7 @@ final class MaintenanceService {
         case .meta:
             let passing = [
                 StateKey.appliedIndex, StateKey.appliedTerm, StateKey.leaseClock, StateKey.termStarts, StateKey.origin,
-                StateKey.lastWrite,
+                StateKey.lastWrite, StateKey.confState,
             ]
             return passing.contains { key.elementsEqual($0.utf8) } ? nil : value
         case .lease: return StoredState.leaseWithoutTimeLeft(value)
