@@ -144,7 +144,8 @@ def file_facts(directory):
         # A member that is killed can leave a file that it was about to rename.
         if path.name not in WITHOUT_CONTENT and path.suffix not in (".part", ".tmp", ".new"):
             name = re.sub(r"\b([a-z]?)([0-9a-f]*\d[0-9a-f]*|[a-f]{5,}|\d+T\d+Z)\b", mask, str(path.relative_to(directory)))
-            yield "file " + name, "exists"
+            # A base backup names the time of its revision only if a write has come before it.
+            yield "file " + name.replace("-sN-tN", "-sN"), "exists"
     yield "member/term", "%d bytes" % (directory / "data/member/term").stat().st_size
     yield "sinks/.positions", re.sub(r"\d+$", "N", (directory / "data/sinks/.positions").read_text(), flags=re.MULTILINE)
     for path in (directory / "archive").glob("changes-*.zst"):
