@@ -25,7 +25,7 @@ USUAL_SEEDS = 60
 
 BUG = re.compile(r"^### (\w+)\n(.*?)(?=^##|\Z)", re.M | re.S)
 EDIT = re.compile(r"^```diff\n--- (\S+)\n(.*?)^```$", re.M | re.S)
-SEEDS = re.compile(r"Seeds to try:\s+(\d+)(,\s+only\s+mistakes)?")
+SEEDS = re.compile(r"Seeds to try:\s+(\d+)(?:,\s+only\s+`([^`]+)`)?")
 EXPECTED = re.compile(r"Expected:\s+`([^`]+)`")
 
 # Every module with bugs gets this file. The module's code calls `planted`.
@@ -42,7 +42,7 @@ func planted(_ bug: PlantedBug) -> Bool { PlantedBug.active == bug }
 
 
 def read_bugs():
-    """For each bug its number of seeds, whether only mistakes count, and the pattern of the expected failure.
+    """For each bug its number of seeds, the text that their conditions must contain, and the pattern of the expected failure.
 
     Also all edits as (bug, file, lines to find, lines to put there).
     """
@@ -51,7 +51,7 @@ def read_bugs():
         number, expected = SEEDS.search(text), EXPECTED.search(text)
         if not expected:
             sys.exit("Tests/Simulator/planted-bugs.md: %s must name its expected failure" % name)
-        tried = (int(number[1]), bool(number[2])) if number else (USUAL_SEEDS, False)
+        tried = (int(number[1]), number[2]) if number else (USUAL_SEEDS, None)
         seeds[name] = (*tried, expected[1])
         for path, lines in EDIT.findall(text):
             lines = lines.splitlines(keepends=True)
@@ -107,11 +107,11 @@ def build():
     return str(BUILD / "release/moonraft-sim")
 
 
-def first_failure(program, name, seeds, only_mistakes):
+def first_failure(program, name, seeds, only):
     """The first of these seeds that fails with the bug, and its message; None if all pass."""
     # Without a backtrace, a trap ends the process at once.
     run = subprocess.run(
-        [program, "--seeds", "%d..%d" % (seeds[0], seeds[-1]), "--stop"] + ["--only-mistakes"] * only_mistakes,
+        [program, "--seeds", "%d..%d" % (seeds[0], seeds[-1]), "--stop"] + (["--only", only] if only else []),
         stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace",
         env={VARIABLE: name, "SWIFT_BACKTRACE": "enable=no"})
     if run.returncode == 0:
@@ -121,14 +121,14 @@ def first_failure(program, name, seeds, only_mistakes):
     return int(seed[1]) if seed else seeds[-1], reason[0] if reason else ""
 
 
-def find(program, name, count, only_mistakes, expected):
+def find(program, name, count, only, expected):
     """Returns whether the simulator found the bug, and prints where.
 
     Most bugs can violate several properties, so the search goes on after a seed that fails in another way.
     """
     start, seeds = time.monotonic(), range(1, count + 1)
     found, verdict, reason = False, "NOT FOUND in %d seeds" % count, ""
-    while seeds and not found and (failure := first_failure(program, name, seeds, only_mistakes)):
+    while seeds and not found and (failure := first_failure(program, name, seeds, only)):
         seed, reason = failure
         found = bool(re.search(expected, reason))
         verdict = "seed %d" % seed if found else "ONLY OTHER FAILURES"

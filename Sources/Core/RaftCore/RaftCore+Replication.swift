@@ -214,19 +214,32 @@ extension RaftCore {
     private mutating func takeOver(_ entries: [Entry]) {
         guard let missing = log.firstMissing(entries) else { return }
         let index = entries[missing].index
-        precondition(index > commitIndex, "overwriting \(index), committed \(commitIndex)")
-        if index <= log.lastIndex {
-            log.truncate(from: index)
-            durability.overwritten(from: index)
-            while let change = unappliedConfigChanges.last, change >= index {
-                unappliedConfigChanges.removeLast()
-            }
-        }
+        truncate(from: index)
         log.append(entries[missing...])
         for entry in entries[missing...] where entry.kind == .configChange {
             unappliedConfigChanges.append(entry.index)
         }
         commitEarlierChanges()
+    }
+
+    /// Follows the sender of a leader's `message`, and deletes the entries from `index` on. The host has found that the leader
+    /// has other entries of their term, which a comparison of index and term would take for the same.
+    package mutating func discardEntries(from index: LogIndex, before message: Message) throws(StepError) {
+        try checkForm(of: message)
+        guard index > commitIndex else { throw .conflictBelowCommit(index: index, commit: commitIndex) }
+        if message.term > term { becomeFollower(term: message.term, leader: message.from) }
+        try follow(message.from)
+        truncate(from: index)
+    }
+
+    private mutating func truncate(from index: LogIndex) {
+        precondition(index > commitIndex, "overwriting \(index), committed \(commitIndex)")
+        guard index <= log.lastIndex else { return }
+        log.truncate(from: index)
+        durability.overwritten(from: index)
+        while let change = unappliedConfigChanges.last, change >= index {
+            unappliedConfigChanges.removeLast()
+        }
     }
 
     /// Responds to an append or a snapshot from `leader` once the state that the response reports is durable.

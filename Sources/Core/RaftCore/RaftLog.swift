@@ -247,6 +247,13 @@ package struct RaftLog: Sendable {
         return low
     }
 
+    /// The entries after `index` that begin a term, in ascending order.
+    package func termStarts(after index: LogIndex) -> [Entry] {
+        guard let term = term(at: max(index, snapshotIndex)) else { return [] }
+        let following = { (term: Term) in entry(at: lastIndex(upTo: lastIndex, termAtMost: term) + 1) }
+        return following(term).map { Array(sequence(first: $0) { following($0.term) }) } ?? []
+    }
+
     /// Whether a log that ends at `(index, term)` has every entry that this member may have committed (thesis
     /// 3.6.1).
     func isUpToDate(index: LogIndex, term: Term) -> Bool {

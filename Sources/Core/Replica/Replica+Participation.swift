@@ -122,6 +122,20 @@ extension Replica {
         }
     }
 
+    /// Before this member follows a leader, it gives up its entries of a term that had another leader in that one's log. A
+    /// leader sends its Hello again when it is elected, so the Hello shows its whole log.
+    func discardReusedTerm(before message: Message) throws(StepError) {
+        switch message.body {
+        case .append, .heartbeat, .snapshot: break
+        default: return
+        }
+        guard message.term > raft.term || (message.term == raft.term && message.from != raft.leader),
+            let theirs = participation.info(of: message.from)?.lineage,
+            let index = lineageSummary?.firstIndex(ofTermReusedIn: theirs)
+        else { return }
+        try raft.discardEntries(from: index, before: message)
+    }
+
     /// Handles a message that Raft has rejected.
     func stepFailed(_ error: StepError, for message: Message) {
         let peer = message.from

@@ -211,6 +211,7 @@ package final class Replica {
         let target = raft.transferTarget
         do throws(StepError) {
             try checkAgreesWithPast(message)
+            try discardReusedTerm(before: message)
             try raft.step(message)
             if raft.term != term { leadership.termRaised(by: message.from, handingOverTo: target) }
             applyEarly()
@@ -298,7 +299,7 @@ package final class Replica {
         backend.outgoingSnapshots.leaderChanged()
         // A new leader takes over the leases after it has applied what earlier leaders wrote about them.
         machine.demote()
-        if soft.role != .leader { rejectQueuedChanges() }
+        if soft.role == .leader { announceLineage() } else { rejectQueuedChanges() }
         reviewPrecedence(now)
         if let waiter = membership.leaderChanged(to: soft.leader, now: now) { completeMove(waiter) }
         if soft.leader == nil { proposals.leaderLost(now: now) } else { leaderFound(now: now) }

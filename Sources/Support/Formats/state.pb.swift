@@ -1199,6 +1199,15 @@ package nonisolated struct Format_LineageSummary: @unchecked Sendable {
   /// Clears the value of `lastWrite`. Subsequent reads from it will return its default value.
   package mutating func clearLastWrite() {_uniqueStorage()._lastWrite = nil}
 
+  package var unappliedStarts: Format_TermStarts {
+    get {_storage._unappliedStarts ?? Format_TermStarts()}
+    set {_uniqueStorage()._unappliedStarts = newValue}
+  }
+  /// Returns true if `unappliedStarts` has been explicitly set.
+  package var hasUnappliedStarts: Bool {_storage._unappliedStarts != nil}
+  /// Clears the value of `unappliedStarts`. Subsequent reads from it will return its default value.
+  package mutating func clearUnappliedStarts() {_uniqueStorage()._unappliedStarts = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -3298,7 +3307,7 @@ nonisolated extension Format_Incarnation: SwiftProtobuf.Message, SwiftProtobuf._
 
 nonisolated extension Format_LineageSummary: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".LineageSummary"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}identity\0\u{3}term_starts\0\u{3}applied_index\0\u{3}applied_term\0\u{1}revision\0\u{4}\u{2}last_index\0\u{3}last_term\0\u{3}last_write\0\u{c}\u{6}\u{1}")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}identity\0\u{3}term_starts\0\u{3}applied_index\0\u{3}applied_term\0\u{1}revision\0\u{4}\u{2}last_index\0\u{3}last_term\0\u{3}last_write\0\u{3}unapplied_starts\0\u{c}\u{6}\u{1}")
 
   fileprivate class _StorageClass {
     var _identity: Format_LineageIdentity? = nil
@@ -3309,6 +3318,7 @@ nonisolated extension Format_LineageSummary: SwiftProtobuf.Message, SwiftProtobu
     var _lastIndex: UInt64 = 0
     var _lastTerm: UInt64 = 0
     var _lastWrite: Format_ClientWrite? = nil
+    var _unappliedStarts: Format_TermStarts? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -3327,6 +3337,7 @@ nonisolated extension Format_LineageSummary: SwiftProtobuf.Message, SwiftProtobu
       _lastIndex = source._lastIndex
       _lastTerm = source._lastTerm
       _lastWrite = source._lastWrite
+      _unappliedStarts = source._unappliedStarts
     }
   }
 
@@ -3353,6 +3364,7 @@ nonisolated extension Format_LineageSummary: SwiftProtobuf.Message, SwiftProtobu
         case 7: try { try decoder.decodeSingularUInt64Field(value: &_storage._lastIndex) }()
         case 8: try { try decoder.decodeSingularUInt64Field(value: &_storage._lastTerm) }()
         case 9: try { try decoder.decodeSingularMessageField(value: &_storage._lastWrite) }()
+        case 10: try { try decoder.decodeSingularMessageField(value: &_storage._unappliedStarts) }()
         default: break
         }
       }
@@ -3389,6 +3401,9 @@ nonisolated extension Format_LineageSummary: SwiftProtobuf.Message, SwiftProtobu
       try { if let v = _storage._lastWrite {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 9)
       } }()
+      try { if let v = _storage._unappliedStarts {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 10)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -3406,6 +3421,7 @@ nonisolated extension Format_LineageSummary: SwiftProtobuf.Message, SwiftProtobu
         if _storage._lastIndex != rhs_storage._lastIndex {return false}
         if _storage._lastTerm != rhs_storage._lastTerm {return false}
         if _storage._lastWrite != rhs_storage._lastWrite {return false}
+        if _storage._unappliedStarts != rhs_storage._unappliedStarts {return false}
         return true
       }
       if !storagesAreEqual {return false}

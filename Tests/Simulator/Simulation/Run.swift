@@ -45,6 +45,11 @@ extension Simulation {
         return simulation.result
     }
 
+    /// The conditions of a seed, without running it.
+    package static func conditions(ofSeed seed: UInt64) -> String {
+        Simulation(seed: seed, operations: 0, isTraced: false).conditions
+    }
+
     private func run() {
         for member in members { start(member) }
         for client in 0..<knobs.clients { schedule(.client(client), after: workRandom.within(knobs.thinkTime)) }

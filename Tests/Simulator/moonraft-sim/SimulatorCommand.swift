@@ -33,8 +33,9 @@ struct SimulatorCommand: ParsableCommand {
 
     @Flag(help: "Stop at the first seed that fails.")
     var stop = false
-    @Flag(help: "Skip the seeds in which the operator makes no mistake.")
-    var onlyMistakes = false
+    @Option(
+        help: "Skip the seeds whose conditions, the first line of the trace, lack this text, such as mistake=rollBack.")
+    var only: String?
     @Flag(help: "Fail if a rare branch was reached by no seed.")
     var requireMarks = false
 
@@ -75,7 +76,8 @@ struct SimulatorCommand: ParsableCommand {
         var events = 0
         var runs = 0
         var marks = MarkCounts()
-        for seed in seeds where !onlyMistakes || Simulation.hasMistake(seed: seed) {
+        for seed in seeds {
+            if let only, !Simulation.conditions(ofSeed: seed).contains(only) { continue }
             free(lastWords)
             lastWords = strdup("seed \(seed) trapped; replay: \(replayCommand(seed))\n")
             let result = Simulation.run(

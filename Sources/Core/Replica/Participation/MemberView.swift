@@ -50,6 +50,11 @@ extension StateMachine {
         var summary = lineageSummary
         summary?.lastIndex = log.lastIndex
         summary?.lastTerm = log.lastTerm
+        for entry in log.termStarts(after: appliedIndex) where entry.kind == .normal {
+            summary?.unappliedStarts.append(
+                index: entry.index, term: entry.term, previousTerm: log.term(at: entry.index - 1) ?? 0, data: entry.data
+            )
+        }
         // Another member may have acknowledged a write that this one has not applied.
         for index in stride(from: log.lastIndex, to: max(appliedIndex, log.snapshotIndex), by: -1) {
             guard let entry = log.entry(at: index), entry.kind == .normal,

@@ -1,6 +1,5 @@
 // What the state machine records about its own past.
 
-import CMoonraftSupport
 import MoonraftFormats
 import MoonraftMVCC
 import MoonraftWire
@@ -22,10 +21,7 @@ extension StateMachine {
     /// Records the first entry of a later term. Call it before the entry counts as applied.
     func noteTermStart(index: UInt64, term: UInt64, data: [UInt8]) {
         guard appliedIndex > 0, index == appliedIndex + 1 else { return }
-        let checksum = data.withUnsafeBytes { moonraft_crc32c(0, $0.baseAddress, $0.count) }
-        termStarts.append(
-            TermStarts.Start(
-                index: index, term: term, previousTerm: appliedTerm, checksum: checksum))
+        termStarts.append(index: index, term: term, previousTerm: appliedTerm, data: data)
     }
 
     /// An entry that a forced member has taken over from its parent has no effect.

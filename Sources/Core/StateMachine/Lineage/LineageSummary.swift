@@ -1,9 +1,12 @@
+import CMoonraftSupport
 import MoonraftFormats
 
 /// What a copy of the data shows about its past. Members compare these before they exchange anything else.
 package struct LineageSummary: Equatable, Sendable {
     package var identity = Lineage()
     package var termStarts = TermStarts()
+    /// The terms that begin in the rest of its log. A leader may still replace these entries.
+    package var unappliedStarts = TermStarts()
     /// An entry that the copy has applied. It may have applied later ones since.
     package var appliedIndex: UInt64 = 0
     package var appliedTerm: UInt64 = 0
@@ -42,6 +45,12 @@ package struct LineageSummary: Equatable, Sendable {
         termStarts.containsEntry(where: predicate) || predicate((appliedIndex, appliedTerm))
     }
 
+    /// The first index of this copy's log at which a term begins that had another leader in the log of `other`.
+    package func firstIndex(ofTermReusedIn other: LineageSummary) -> UInt64? {
+        let theirs = other.termStarts.starts + other.unappliedStarts.starts
+        return (termStarts.starts + unappliedStarts.starts).first { theirs.contains(where: $0.rivals) }?.index
+    }
+
     /// Whether both are copies of one lineage, at the same or at different points.
     package func agrees(with other: LineageSummary) -> Bool {
         identity.isSame(as: other.identity) && !hasOtherEntries(than: other)
@@ -50,7 +59,7 @@ package struct LineageSummary: Equatable, Sendable {
     /// Whether this copy has every entry of the other one that may have been acknowledged. After a crash, those include
     /// entries that the other one has not applied. Both must have the same cluster id.
     package func contains(_ other: LineageSummary) -> Bool {
-        if hasOtherEntries(than: other) { return false }
+        if hasOtherEntries(than: other) || firstIndex(ofTermReusedIn: other) != nil { return false }
         let end: (index: UInt64, term: UInt64) =
             other.lastIndex > other.appliedIndex
             ? (other.lastIndex, other.lastTerm) : (other.appliedIndex, other.appliedTerm)
@@ -72,7 +81,7 @@ package struct LineageSummary: Equatable, Sendable {
         if other.contains(self) { return false }
         return write.index > max(other.appliedIndex, other.identity.forkIndex)
             || other.contradicts((write.index, write.term))
-            || termStarts.differs(from: other.termStarts, through: write.term)
+            || firstIndex(ofTermReusedIn: other) ?? .max <= write.index
     }
 
     /// The order of two copies that disagree; a tie-break that both sides compute alike.
@@ -90,6 +99,7 @@ extension LineageSummary: ProtobufRepresentable {
     package init(proto: Format_LineageSummary) throws(ApplyError) {
         identity = try Lineage(proto: proto.identity)
         termStarts = TermStarts(proto: proto.termStarts)
+        unappliedStarts = TermStarts(proto: proto.unappliedStarts)
         appliedIndex = proto.appliedIndex
         appliedTerm = proto.appliedTerm
         revision = proto.revision
@@ -102,6 +112,7 @@ extension LineageSummary: ProtobufRepresentable {
         .with {
             $0.identity = identity.proto
             $0.termStarts = termStarts.proto
+            $0.unappliedStarts = unappliedStarts.proto
             $0.appliedIndex = appliedIndex
             $0.appliedTerm = appliedTerm
             $0.revision = revision
@@ -163,7 +174,7 @@ extension Command {
 // so these are two logs: a majority has forgotten A's entries. Such a majority can also elect a second leader for
 // term 2. The checksums then differ, because each leader begins its term with an entry that holds a random number.
 
-/// The first applied entries of the latest terms. Any of them may be missing; each one is a fact by itself.
+/// The first entries of the latest terms. Any of them may be missing; each one is a fact by itself.
 package struct TermStarts: Equatable, Sendable {
     struct Start: Equatable, Sendable {
         var index: UInt64
@@ -173,9 +184,8 @@ package struct TermStarts: Equatable, Sendable {
         /// CRC32C of its command.
         var checksum: UInt32
 
-        func isSameEntry(as other: Start) -> Bool {
-            (index, term, previousTerm, checksum) == (other.index, other.term, other.previousTerm, other.checksum)
-        }
+        /// Whether the two begin one term with different entries.
+        func rivals(_ other: Start) -> Bool { term == other.term && self != other }
     }
 
     /// A member that was away for more elections cannot be compared.
@@ -191,17 +201,18 @@ package struct TermStarts: Equatable, Sendable {
         starts.append(start)
     }
 
+    package mutating func append(index: UInt64, term: UInt64, previousTerm: UInt64, data: [UInt8]) {
+        let checksum = data.withUnsafeBytes { moonraft_crc32c(0, $0.baseAddress, $0.count) }
+        append(Start(index: index, term: term, previousTerm: previousTerm, checksum: checksum))
+    }
+
     /// Whether any of the entries whose terms are known satisfies `predicate`.
     func containsEntry(where predicate: ((index: UInt64, term: UInt64)) -> Bool) -> Bool {
         starts.contains { predicate(($0.index &- 1, $0.previousTerm)) || predicate(($0.index, $0.term)) }
     }
 
     /// Whether the two begin a term with different entries.
-    func differs(from other: TermStarts, through term: UInt64 = .max) -> Bool {
-        starts.contains { own in
-            own.term <= term && other.starts.contains { $0.term == own.term && !$0.isSameEntry(as: own) }
-        }
-    }
+    func differs(from other: TermStarts) -> Bool { starts.contains { other.starts.contains(where: $0.rivals) } }
 }
 
 extension TermStarts: ProtobufRepresentable {

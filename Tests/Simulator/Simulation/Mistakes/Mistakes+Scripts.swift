@@ -1,9 +1,6 @@
 // Leads from a mistake to its script.
 
 extension Simulation {
-    /// Whether the operator makes a mistake in the run of this seed.
-    package static func hasMistake(seed: UInt64) -> Bool { Mistake(seed: seed) != nil }
-
     /// Follows the script of a mistake. It ends early if the faults keep the cluster from working.
     func make(_ mistake: Mistake) {
         guard awaitCluster(of: wantedSize) else { return }

@@ -45,6 +45,17 @@ import Testing
         #expect(first.isOlder(than: second) != second.isOlder(than: first))
     }
 
+    @Test(arguments: [UInt32(1), 2])
+    func anUnappliedWriteIsMissingFromALogInWhichItsTermHadAnotherLeader(leader: UInt32) {
+        var crashed = log([(2, 2)], end: 10)
+        crashed.unappliedStarts.append(.init(index: 11, term: 3, previousTerm: 2, checksum: 1))
+        (crashed.lastIndex, crashed.lastTerm) = (12, 3)
+        crashed.lastWrite = ClientWrite(index: 12, term: 3)
+        let others = log([(2, 2), (11, 3)], end: 60, leader: leader)
+        #expect(crashed.hasWrites(missingFrom: others) == (leader == 2))
+        #expect(others.contains(crashed) == (leader == 1))
+    }
+
     @Test func aForcedMemberContainsOnlyWhatItHadAtTheFork() {
         var forced = log([(2, 2), (21, 3)], end: 90)
         forced.identity = forced.identity.forced(at: 20, id: 8, time: 50)
@@ -79,6 +90,7 @@ import Testing
         summary.identity.concededTo = 0
         summary.lastWrite = ClientWrite(index: 12, term: 3, second: 9)
         summary.identity.needsRevisionBump = true
+        summary.unappliedStarts.append(index: 15, term: 4, previousTerm: 3, data: [1])
         #expect(summary.encoded.withUnsafeBytes { try? LineageSummary($0) } == summary)
     }
 
