@@ -552,3 +552,18 @@ def test_prefix_metrics(server, robot):
     assert all('plugin="metrics"' in name for name in series(server, "moonraft_prefix_"))
     keys = [v for k, v in series(server, "moonraft_prefix_keys").items() if 'prefix="/shared/json/"' in k]
     assert keys == [robot.range(b"/shared/json/", prefix_end(b"/shared/json/"), count_only=True).count]
+
+
+@pytest.mark.release_speed
+@pytest.mark.parametrize("count, complete", [(4900, 1), (5001, 0)])
+def test_a_count_of_objects_says_whether_it_met_the_limit_of_a_scrape(tmp_path, count, complete):
+    config = tmp_path / "moonraft.toml"
+    config.write_text('[plugins]\nfolder = "%s"\n[[plugin]]\nname = "metrics"\n' % PLUGINS
+                      + 'config = { prefixes = ["/"], objects = [{ kind = "k", path = "/s/*" }] }\n')
+    member = Server(tmp_path, config=config).start()
+    with member.client() as client:
+        for first in range(0, count, 100):
+            client.txn(success=[put_op(b"/s/%04d/k" % number, b"x") for number in range(first, min(first + 100, count))])
+    eventually(lambda: sum(series(member, "moonraft_objects{").values()) >= 4900)
+    assert list(series(member, "moonraft_objects_complete").values()) == [complete]
+    member.stop()

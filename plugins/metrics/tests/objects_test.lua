@@ -61,7 +61,6 @@ test("a count that meets a limit says so", function(t)
   t.equal(complete(200, "/s/*/"), 1)
   t.equal(complete(201, "/s/*/"), 0)
   t.equal(complete(201, "/s/*"), 1)
-  t.equal(complete(5001, "/s/*"), 0)
 end)
 
 test("a path that cannot work does not load", function(t)
