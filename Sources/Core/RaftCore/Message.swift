@@ -47,6 +47,30 @@ package struct Message: Sendable, Equatable {
         case commitOffer(index: LogIndex)
     }
 
+    /// The commit point of a request for a vote, or of its response.
+    package var commitPoint: CommitPoint? {
+        switch body {
+        case .voteRequest(let request): request.known
+        case .voteResponse(let response): response.known
+        default: nil
+        }
+    }
+
+    /// The same message from a sender that knows of no commit.
+    package var withoutCommitPoint: Message {
+        var message = self
+        switch body {
+        case .voteRequest(var request):
+            request.known = CommitPoint(index: 0, term: 0)
+            message.body = .voteRequest(request)
+        case .voteResponse(var response):
+            response.known = CommitPoint(index: 0, term: 0)
+            message.body = .voteResponse(response)
+        default: break
+        }
+        return message
+    }
+
     /// The last committed entry that the sender knows. It is sent with votes.
     ///
     /// A receiver that has exactly this entry may treat it as committed. It may need this to learn that a

@@ -130,10 +130,20 @@ extension Replica {
         default: return
         }
         guard message.term > raft.term || (message.term == raft.term && message.from != raft.leader),
-            let theirs = participation.info(of: message.from)?.lineage,
-            let index = lineageSummary?.firstIndex(ofTermReusedIn: theirs)
+            let index = firstIndex(ofTermReusedBy: message.from)
         else { return }
         try raft.discardEntries(from: index, before: message)
+    }
+
+    /// Whether `message` reports a commit in or after a reused term. It names the entry by index and term, so this member would
+    /// commit its own entries in place of the sender's.
+    func reportsCommitOfReusedTerm(_ message: Message) -> Bool {
+        guard let point = message.commitPoint, point.index > raft.commitIndex else { return false }
+        return firstIndex(ofTermReusedBy: message.from).map { $0 <= point.index } ?? false
+    }
+
+    private func firstIndex(ofTermReusedBy peer: MemberID) -> UInt64? {
+        participation.info(of: peer)?.lineage.flatMap { lineageSummary?.firstIndex(ofTermReusedIn: $0) }
     }
 
     /// Handles a message that Raft has rejected.

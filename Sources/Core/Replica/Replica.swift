@@ -212,7 +212,7 @@ package final class Replica {
         do throws(StepError) {
             try checkAgreesWithPast(message)
             try discardReusedTerm(before: message)
-            try raft.step(message)
+            try raft.step(reportsCommitOfReusedTerm(message) ? message.withoutCommitPoint : message)
             if raft.term != term { leadership.termRaised(by: message.from, handingOverTo: target) }
             applyEarly()
         } catch {

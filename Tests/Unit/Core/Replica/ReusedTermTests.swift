@@ -10,7 +10,10 @@ import Testing
     /// - Parameters:
     ///   - isFirstCommitted: whether member 2 has learnt that the first leader's entries are committed.
     ///   - isSecondCommitted: whether member 1 has committed its entries as the second leader.
-    private func cluster(isFirstCommitted: Bool, isSecondCommitted: Bool) throws -> Cluster {
+    ///   - isThirdRolledBackAgain: whether member 3 forgets the second leader's entries, too.
+    private func cluster(
+        isFirstCommitted: Bool, isSecondCommitted: Bool, isThirdRolledBackAgain: Bool = true
+    ) throws -> Cluster {
         let cluster = try Cluster.led { $0.replica.clusterVersion = "3.6.0" }
         try cluster.put("common", by: 1)
         try cluster.pass(ticks: 10)
@@ -32,8 +35,7 @@ import Testing
         try cluster.elect(1)
         try cluster.put("second", by: 1)
         try cluster.pass(ticks: 3, for: [1])
-        // Its vote must not tell member 2 what is committed.
-        try cluster.rollBack(to: volumes[1])
+        if isThirdRolledBackAgain { try cluster.rollBack(to: volumes[1]) }
         try #require([cluster.replica(1).term, cluster.replica(2).raft.log.lastTerm] == [term, term])
         return cluster
     }
@@ -71,6 +73,38 @@ import Testing
         #expect(try cluster.replica(1).leader != 2)
         #expect(try ["first again", "second"].map { try cluster.version(of: $0, at: 1) } == [0, 1])
     }
+
+    @Test(arguments: [false, true])
+    func votesDoNotCommitEntriesOfTheFirstLeader(isSurvivorCandidate: Bool) throws {
+        let cluster = try cluster(isFirstCommitted: false, isSecondCommitted: true, isThirdRolledBackAgain: false)
+        cluster.passes = { _ in false }
+        // After a restart, no member is in contact with a leader, so all respond to votes.
+        for id in cluster.ids {
+            cluster.crash(id)
+            try cluster.start(id)
+        }
+        try cluster.settle()
+        for id: MemberID in [1, 3] {
+            let hello = PeerHello(peer: id, peerInfo: try cluster.replica(id).peerInfo, handshake: nil)
+            try cluster.give(.receivedHello(hello), to: 2)
+        }
+        let commit = try cluster.replica(2).raft.commitIndex
+        try #require(cluster.replica(1).raft.commitIndex > commit)
+
+        cluster.passes = { $0.isPreVote && ($0.from == 2 || $0.to == 2) }
+        try cluster.replica(isSurvivorCandidate ? 2 : 1).campaign()
+        try cluster.settle()
+        try #require(cluster.sent.contains { $0.isPreVote && $0.from == 1 && $0.to == 2 })
+        #expect(try cluster.replica(2).raft.commitIndex == commit)
+
+        cluster.passes = { $0.from != 2 && $0.to != 2 }
+        try cluster.elect(1)
+        cluster.passes = { _ in true }
+        try cluster.pass(ticks: 10)
+        for id in cluster.ids {
+            #expect(try ["common", "first", "second"].map { try cluster.version(of: $0, at: id) } == [1, 0, 1])
+        }
+    }
 }
 
 extension Cluster {
@@ -86,4 +120,11 @@ extension PeerMessage {
     private var body: Message.Body? { if case .raft(let message) = self { message.body } else { nil } }
     fileprivate var isAppend: Bool { if case .append = body { true } else { false } }
     fileprivate var isHeartbeat: Bool { if case .heartbeat = body { true } else { false } }
+    fileprivate var isPreVote: Bool {
+        switch body {
+        case .voteRequest(let request): request.isPreVote
+        case .voteResponse(let response): response.isPreVote
+        default: false
+        }
+    }
 }
