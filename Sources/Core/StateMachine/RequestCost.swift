@@ -145,7 +145,11 @@ package struct RequestCost: Equatable, Sendable {
 
     /// The same for the deletes among the changes of an applied entry.
     package static func deleteBytes(of batch: EventBatch) -> Int {
-        batch.events.reduce(0) { $1.isDelete ? $0 + deleteBytes(keys: 1, keyBytes: $1.key.count) : $0 }
+        // An iterator over the events is not specialised outside their module, and would allocate for each of them.
+        (0..<batch.events.endIndex).reduce(0) { bytes, position in
+            let event = batch.events[position]
+            return event.isDelete ? bytes + deleteBytes(keys: 1, keyBytes: event.key.count) : bytes
+        }
     }
 
     private mutating func add(_ delete: DeleteRangeRequestView, _ store: MVCCStore) {
