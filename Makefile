@@ -146,7 +146,7 @@ lint:
 format:
 	scripts/swift-format.sh format --in-place
 
-# About 50 kinds of work against etcd, with a real client, and the load of a Kubernetes control plane (Benchmarks/README.md).
+# About 60 kinds of work against etcd, with a real client, and the load of a Kubernetes control plane (Benchmarks/README.md).
 bench: build
 	scripts/bench.sh $(ARGS)
 
